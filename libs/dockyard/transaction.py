@@ -44,7 +44,8 @@ class Transaction:
     Attributes:
         id: In an action or saga step, the id of the distributed transaction. In a subscription, the event's key. In a
             command, a hash of its caller and idempotency key, or the key of the timer that fired it. Otherwise empty.
-        step: The name of the saga step or command. It tells two uses of one action in one saga apart.
+        step: The command's name, or the key of the saga step, which names its saga and item: `pay`, `pay:ada`, or
+            `pay.refund-2` in the saga `ID/refund-2`. Together with `id` it identifies one effect.
         mode: Whether an action takes effect at once, as a hold (TCC), or in a prepared transaction.
         unit: The underlying unit of work, for the framework's own use.
     """

@@ -1,7 +1,7 @@
 """The order service's sagas: the checkout (as a saga, as TCC and as a two-phase commit) and the cancellation.
 
-A participant deduplicates commands by order id and action, so a failed checkout and a cancellation cannot both refund
-the same order. See docs/coordination.md.
+`undo` sends the keys of the checkout's steps, so a failed checkout and a cancellation cannot both refund the same
+order. See docs/coordination.md.
 """
 
 from collections.abc import Sequence

@@ -6,6 +6,7 @@ from sqlalchemy import text
 
 from dockyard.audit.databases import Databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
+from dockyard.execution.postgres_barrier import may_be_purged_sql
 from dockyard.participant.external.call_table import IS_ACTIVE
 
 # A saga that has logged nothing for this long is stuck, for example because it keeps retrying one step.
@@ -27,6 +28,40 @@ SELECT_UNFINISHED_SAGAS = text(
      WHERE status <> 'ended' AND (status <> 'waiting' OR wake_at <= now())
     """
 )
+# For each transaction with several sagas, the calls of each action that the logs show as done, and how many of those
+# a completed `undo` step was meant to reverse. It counts, so that it does not rely on how keys are built.
+SELECT_LOGGED_CALLS = text(
+    """
+    WITH entries AS (
+        SELECT split_part(saga_id, '/', 1) AS transaction_id, saga_id, outcome, entry, step
+          FROM dockyard.sagas JOIN dockyard.saga_versions USING (saga, version, steps_hash)
+          JOIN dockyard.saga_log USING (saga_id)
+          JOIN jsonb_array_elements(steps) AS step ON step->>'name' = split_part(entry->>'step', ':', 1)
+         WHERE split_part(saga_id, '/', 1) IN (SELECT split_part(saga_id, '/', 1) FROM dockyard.sagas
+                                                WHERE saga_id LIKE '%/%')
+           AND (outcome = 'completed' OR step->>'mode' = 'immediate')
+    ), undone AS (
+        SELECT entry->>'saga_id' AS saga_id, array_agg(concat_ws(' ', step->>'participant', step->>'action',
+                                                                 nullif(step->>'key', ''))) AS names
+          FROM entries WHERE step->>'operation' = 'undo' AND outcome = 'completed'
+           AND saga_id NOT IN (SELECT saga_id FROM entries WHERE entry->>'type' = 'Skipped') GROUP BY 1
+    )
+    SELECT transaction_id, step->>'participant' AS participant, step->>'action' AS action, count(*) AS done,
+           count(*) FILTER (WHERE names && ARRAY[concat_ws(' ', step->>'participant', step->>'action'),
+                            concat_ws(' ', step->>'participant', step->>'action', step->>'key')]) AS undone
+      FROM entries LEFT JOIN undone USING (saga_id)
+     WHERE entry->>'type' = 'StepDone' AND step->>'operation' = 'do' GROUP BY 1, 2, 3
+    """
+)
+SELECT_RECORDED_CALLS = text(
+    """
+    SELECT transaction_id, done.action, count(*) AS done, count(undo.result) AS undone
+      FROM dockyard.barrier AS done
+      LEFT JOIN (SELECT * FROM dockyard.barrier WHERE operation = 'undo') AS undo USING (transaction_id, step)
+     WHERE transaction_id = ANY(:ids) AND done.inserted_by = 'do' GROUP BY 1, 2
+    """
+)
+SELECT_PURGED = text(f"SELECT id FROM unnest(CAST(:ids AS text[])) AS id WHERE {may_be_purged_sql('id')}")  # noqa: S608
 SELECT_WAITING_SAGAS = text("SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:ids) AND status = 'waiting'")
 SELECT_UNSETTLED_CHOREOGRAPHIES = text(
     """
@@ -96,6 +131,22 @@ async def sagas_finish(db: Databases) -> AsyncIterator[Finding]:
             else:
                 yield InFlight(f"sagas in {service}", 1)
     yield Checked({"sagas": sum([await session.scalar(COUNT_SAGAS) for session in db.values()])})
+
+
+@invariant
+async def steps_belong_to_one_saga(db: Databases) -> AsyncIterator[Finding]:
+    """Check that the sagas of one transaction share no effect, and that an `undo` has left out no step or item."""
+    logged = [row for session in db.values() for row in await session.execute(SELECT_LOGGED_CALLS)]
+    for service, session in db.items():
+        calls = [row for row in logged if row.participant == service]
+        ids = {"ids": [row.transaction_id for row in calls]}
+        purged = set(await session.scalars(SELECT_PURGED, ids))
+        recorded = {row[:2]: row[2:] for row in await session.execute(SELECT_RECORDED_CALLS, ids)}
+        for row in calls:
+            done, undone = recorded.get((row.transaction_id, row.action), (0, 0))
+            if row.transaction_id not in purged and (done < row.done or undone < row.undone):
+                claim = f"the sagas have done {row.action} {row.done} times and undone it {row.undone} times"
+                yield Violation(row.transaction_id, f"{claim}, but {service} has recorded {done} and {undone}")
 
 
 @invariant
@@ -199,6 +250,7 @@ async def operator_warnings(db: Databases) -> AsyncIterator[Finding]:
 
 BUILTIN_INVARIANTS = (
     sagas_finish,
+    steps_belong_to_one_saga,
     choreographies_finish,
     holds_are_resolved,
     prepared_transactions_are_resolved,

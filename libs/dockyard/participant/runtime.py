@@ -127,7 +127,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         return key_transaction_id(callers_key(key))
 
     def find(self, finder: Finder[ResultT]) -> Finder[ResultT]:
-        """Declare `async def hook(tx)`, which rebuilds the action's result for `tx.id` from the service's own tables.
+        """Declare `async def hook(tx)`, which rebuilds the result for `tx.id` and `tx.step` from the service's tables.
 
         It lets an action be compensated after its idempotency record was purged, which happens
         `TRANSACTION_HISTORY_RETENTION_DAYS` after the distributed transaction ended. Without it such a compensation is

@@ -35,6 +35,7 @@ There are three kinds of step:
 
 A saga can wait for a signal with `Saga.wait`, or for a time with `Saga.sleep`. It is then only a row in the database.
 `when=` makes a step conditional, and `Saga.for_each` calls an action for each item of a list.
+A later saga of the same transaction has its own effects, and `Saga.undo` reverses those of another one.
 
 `booking.as_tcc()` and `booking.as_two_phase()` run the same declaration under the other two protocols.
 

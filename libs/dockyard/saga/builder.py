@@ -38,6 +38,7 @@ from dockyard.saga.definition import (
     InvalidSagaDefinitionError,
     Items,
     LocalActivity,
+    OtherSteps,
     RemoteActivity,
     RetryPolicy,
     Step,
@@ -305,7 +306,7 @@ class Saga(Generic[InputT]):
         """Add a step that calls an action once for each item, and return the key to a dict of the results.
 
         The requests are stored before the first one is sent. If an item fails, no further one is sent, and the saga
-        compensates those that may have run. The participant sees each item as a step `<name>:<key>`.
+        compensates those that may have run. Each item has its own key, such as `pay:ada`, in `tx.step`.
 
         Args:
             action: The action's contract.
@@ -374,29 +375,39 @@ class Saga(Generic[InputT]):
         action: Action[Any, Any],
         *,
         step: str = "",
+        saga_id: Callable[[SagaRun[InputT]], str] | None = None,
         name: str = "",
         pivot: bool = False,
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
     ) -> None:
-        """Add a step that compensates an action of an earlier saga with the same transaction id.
+        """Add a step that compensates what another saga of the same transaction has done with an action.
 
-        This cancels a completed saga. A compensation cannot be reversed, so the step must be the pivot or come after
-        it. It takes effect once, however many sagas request it.
+        This cancels a completed saga. It reverses every step and item of that saga that calls the action, one at a time
+        and the latest first. Each is reversed once, however many sagas request it. A compensation cannot be reversed,
+        so the step must be the pivot or come after it.
+
+        The step is retried and then parked if it cannot list the items: the other saga may still start some, or its log
+        was purged. Without a `for_each`, a choreography or a purged first saga needs no log.
 
         Args:
-            action: The action to compensate.
-            step: The `name` that the earlier saga gave its step, if any.
-            name: The name of this step. Defaults to `undo-<step>`.
-            pivot: Make this step the pivot, so that the saga fails if the participant rejects the compensation.
+            action: The action to compensate. One of the coordinator's sagas or choreographies must call it.
+            step: Reverse only the step with this name, and its items.
+            saga_id: A plain function `(run)` that returns the other saga's id, such as `f"{run.id}/refund-2"`. Defaults
+                to the saga whose id has no suffix.
+            name: The name of this step. Defaults to `undo-<step>` or `undo-<action>`.
+            pivot: Make this step the pivot, so that the saga fails if the participant rejects the first compensation.
+                If it rejects a later one, the saga is parked.
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt.
         """
-        key, kind = step or action.name, self._next_kind(pivot=pivot)
+        subject, kind = step or action.name, self._next_kind(pivot=pivot)
         if kind is StepKind.COMPENSATABLE:
-            raise self._error(f"undoing {key} cannot be reversed: pass `pivot=True`, or move it after the pivot")
-        activity = RemoteActivity(action, key, Operation.UNDO, timeout_seconds=timeout_seconds)
-        self._add(Step(name or f"undo-{key}", activity, kind=kind), retry)
+            raise self._error(f"undoing {subject} cannot be reversed: pass `pivot=True`, or move it after the pivot")
+        if saga_id is not None:
+            check_plain_function(saga_id, "run")
+        activity = RemoteActivity(action, step, Operation.UNDO, timeout_seconds=timeout_seconds)
+        self._add(Step(name or f"undo-{subject}", activity, kind=kind, undoes=OtherSteps(action, step, saga_id)), retry)
 
     def local(
         self,

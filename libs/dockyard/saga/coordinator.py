@@ -33,12 +33,13 @@ from dockyard.saga.admin.service import DistributedTransactionAdmin
 from dockyard.saga.admin.types import DistributedTransactionSource, Timeline
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteActivity
+from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteActivity, SagaPlan
 from dockyard.saga.executor import saga_failpoints
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import SagaStatus, to_abort_failure, transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime
 from dockyard.saga.step_invoker import ActivityAttempt
+from dockyard.saga.undo import check_undo_steps, undoes_first_saga
 from dockyard.saga.versions import DeclaredSagas, register_sagas
 from dockyard.saga.waits import SignalOutcome
 from dockyard.transaction import Transaction, must_be_awaited
@@ -82,7 +83,9 @@ async def open_coordinator(
     return RunningCoordinator(context, await register_sagas(context, sagas), source, participants)
 
 
-def compile_sagas(coordinator: str, sagas: Sequence[Saga[Any]]) -> dict[tuple[str, int], CompiledSaga]:
+def compile_sagas(
+    coordinator: str, sagas: Sequence[Saga[Any]], choreographed: Sequence[Action[Any, Any]]
+) -> dict[tuple[str, int], CompiledSaga]:
     """Compile a service's sagas, and return them by name and version. Raises `InvalidSagaDefinitionError`."""
     compiled: dict[tuple[str, int], CompiledSaga] = {}
     for saga in sagas:
@@ -90,6 +93,7 @@ def compile_sagas(coordinator: str, sagas: Sequence[Saga[Any]]) -> dict[tuple[st
             raise InvalidSagaDefinitionError(f"version {saga.version} of saga {saga.name} is declared twice")
         compiled[saga.name, saga.version] = compile_saga(saga, coordinator)
         declare_failpoints(*saga_failpoints(compiled[saga.name, saga.version].plan))
+    check_undo_steps([saga.plan for saga in compiled.values()], choreographed)
     return compiled
 
 
@@ -108,8 +112,9 @@ class Coordinator:
         Args:
             tx: The transaction that stores the saga together with the caller's other writes.
             saga: One of the sagas that were passed to `Service.coordinator`.
-            saga_id: A transaction id from `tx.new_id`. Nothing happens if a saga with this id exists. A later saga of
-                the same distributed transaction, such as its cancellation, adds a suffix: `f"{trip_id}/cancel"`.
+            saga_id: A transaction id from `tx.new_id`. A later saga of the same distributed transaction adds a suffix,
+                as in `f"{order_id}/refund-2"`, and has its own effects. Repeating a start has no effect. The commit
+                fails with `ConflictError` if the id belongs to another saga, or to one with another input.
             saga_input: The value that the steps get as `run.input`.
 
         Raises:
@@ -120,7 +125,7 @@ class Coordinator:
         compiled = self._sagas.get((saga.name, saga.version))
         if compiled is None:
             raise ValueError(f"version {saga.version} of saga {saga.name} was not passed to `service.coordinator`")
-        _check_saga_id(saga_id, compiled.mode)
+        _check_saga_id(saga_id, compiled.plan)
         self._running().runtime.start(tx, compiled, saga_id, saga_input)
 
     @must_be_awaited
@@ -246,12 +251,17 @@ class Coordinator:
         return action.result_codec.from_json(result)
 
 
-def _check_saga_id(saga_id: str, mode: ExecutionMode) -> None:
+def _check_saga_id(saga_id: str, plan: SagaPlan) -> None:
     transaction_id = transaction_id_of(saga_id)
     if not (is_sortable_id(transaction_id) and SUFFIX_PATTERN.fullmatch(saga_id, len(transaction_id))):
         raise ValueError(
             f"a saga id must be a result of `tx.new_id(prefix)` with an optional `/suffix`, not {saga_id!r}:"
             " the time in the id tells when its records may be purged"
         )
-    if saga_id != transaction_id and mode is not ExecutionMode.IMMEDIATE:
+    if saga_id != transaction_id and plan.mode is not ExecutionMode.IMMEDIATE:
         raise ValueError(f"the id of a TCC or two-phase transaction cannot have a suffix, as {saga_id!r} does")
+    if saga_id == transaction_id and undoes_first_saga(plan):
+        raise ValueError(
+            f'saga {plan.name} undoes another saga, so its id must be that saga\'s with a suffix, as in "ID/cancel",'
+            f" and not {saga_id!r}"
+        )

@@ -30,6 +30,7 @@ NO_PAYLOAD: Codec[Any] = Codec(None)
 LOCAL = "(local)"
 EXTERNAL = "(external)"
 WAIT = "(wait)"
+FINDER = "(finder)"
 # The prefixes of the two steps into which TCC and two-phase commit split an action.
 PHASE_PREFIXES = {ExecutionMode.RESERVE: ("hold", "confirm"), ExecutionMode.PREPARE: ("prepare", "commit")}
 
@@ -167,7 +168,26 @@ class WaitActivity:
     timeout_seconds: float = TIMEOUT_SECONDS
 
 
-Activity = RemoteActivity | LocalActivity | IdempotentActivity | WaitActivity
+@dataclass(frozen=True, slots=True)
+class OtherSteps:
+    """The steps of another saga that an `undo` step reverses, and the search for their keys.
+
+    Attributes:
+        action: The action that those steps call.
+        step: Their declared name, or empty for all that call the action.
+        saga_id: Returns the id of their saga. None selects the saga whose id has no suffix.
+        timeout_seconds: The timeout of each attempt to read that saga's log.
+    """
+
+    participant: ClassVar[str] = FINDER
+
+    action: Action[Any, Any]
+    step: str
+    saga_id: Callable[[SagaRun[Any]], str] | None
+    timeout_seconds: float = TIMEOUT_SECONDS
+
+
+Activity = RemoteActivity | LocalActivity | IdempotentActivity | WaitActivity | OtherSteps
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +246,7 @@ class Step:
         do_verb: The prefix of the action's span name.
         undo_verb: The prefix of the compensation's span name, as in `compensate reserve-room`.
         selector: Decides if the step runs, or for which items. See `dockyard.saga.selection`.
+        undoes: For an `undo` step whose keys are not listed yet, what to search for. See `dockyard.saga.undo`.
         first_phase: For a confirm or a commit, the name of the step whose selector also applies to this one.
         item_of: For the step of an item, the name of its `for_each` step.
         parallel_max: How many items of one `for_each` step are sent at once.
@@ -245,6 +266,7 @@ class Step:
     do_verb: str = ""
     undo_verb: str = "compensate"
     selector: Condition | Items | None = None
+    undoes: OtherSteps | None = None
     first_phase: str = ""
     item_of: str = ""
     parallel_max: int = 1

@@ -33,7 +33,7 @@ class StepDescription(TypedDict):
         participant: The service that is called, or `(local)`, `(external)` or `(wait)`.
         action: The name of the participant's action. An external step has one unless it has `idempotent=True`.
             `signal` or `sleep` for a wait, and otherwise empty.
-        key: The name of the step in idempotency records.
+        key: The name from which the step's keys are built. For `undo`, the name of the other saga's step, if given.
         operation: `do`, `confirm` or `undo`.
         mode: `immediate`, `reserve` (TCC) or `prepare` (two-phase commit). Empty for a step that calls no action.
         has_compensation: Whether the step is compensated. For the first step, whether the saga has `on_failure`.
@@ -105,7 +105,8 @@ def _find_step_differences(old: StepDescription, new: StepDescription) -> Iterat
         before, after = (f"`{side['selector']}`" if "selector" in side else "a plain step" for side in (old, new))
         yield f"{step} changed from {before} to {after}"
     if old["key"] != new["key"]:
-        yield f"the idempotency key of {step} changed from {old['key']} to {new['key']}"
+        before, after = (side["key"] or "all keys of the action" for side in (old, new))
+        yield f"the idempotency key of {step} changed from {before} to {after}"
     if old["kind"] != new["kind"]:
         yield f"{step} changed from {old['kind']} to {new['kind']}"
     elif old["has_compensation"] != new["has_compensation"]:

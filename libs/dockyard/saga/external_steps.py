@@ -18,7 +18,7 @@ from dockyard.saga.definition import NOTHING_TO_UNDO, RemoteActivity, Step
 from dockyard.saga.log import ENDED, StoredSaga
 from dockyard.saga.run import SagaRun
 from dockyard.saga.runtime import CoordinatorRuntime, other_steps_error
-from dockyard.saga.selection import external_step_key
+from dockyard.saga.selection import step_key
 from dockyard.saga.state_machine import fold
 from dockyard.saga.step_invoker import to_storable
 
@@ -72,7 +72,7 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
         if call.step == self._step.name:
             return await runtime.load(call.transaction_id)
         for saga_id in await runtime.list_saga_ids(call.transaction_id):
-            if external_step_key(self._step.name, saga_id) == call.step:
+            if step_key(self._step.name, saga_id) == call.step:
                 return await runtime.load(saga_id)
         return None
 

@@ -39,6 +39,7 @@ from dockyard.saga.definition import LOCAL, Activity, Decision, IdempotentActivi
 from dockyard.saga.log import LogAppendRequest
 from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import SagaRun
+from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt, to_storable
 from dockyard.transaction import Transaction
 
@@ -172,5 +173,6 @@ def _plan_one(unit: UnitOfWork, work: _LocalWork, verdict: BarrierVerdict) -> Ne
 
 async def _invoke_handler(unit: UnitOfWork, work: _LocalWork, action_result: Any) -> StoredResult:
     assert work.activity.handler is not None
-    result = await work.activity.handler(Transaction(unit, work.run.id, work.activity.key), work.run, action_result)
+    tx = Transaction(unit, work.run.id, step_key(work.activity.key, work.run.saga_id))
+    result = await work.activity.handler(tx, work.run, action_result)
     return StoredResult(result=to_storable(result))

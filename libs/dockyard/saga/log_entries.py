@@ -81,15 +81,17 @@ class ConditionDecided(BaseLogEntry, frozen=True, tag="ConditionDecided"):
     value: bool
 
 
-class ItemsDecided(BaseLogEntry, frozen=True, tag="ItemsDecided"):
+class ItemsDecided(BaseLogEntry, frozen=True, tag="ItemsDecided", omit_defaults=True):
     """A saga log entry recording the items of a `for_each` step. It is durable before the first one is sent.
 
-    If the saga has sensitive fields, `requests` is erased when it ends.
+    If the saga has sensitive fields, `requests` is erased when it ends. For an `undo` step, `keys` are the keys that it
+    has found in the saga `saga_id`. Another search finds them again, so that entry need not be durable.
     """
 
     step: str
     keys: tuple[str, ...]
     requests: tuple[Any, ...] = ()
+    saga_id: str = ""
 
 
 SelectionEntry = ConditionDecided | ItemsDecided

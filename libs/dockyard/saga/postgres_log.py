@@ -15,6 +15,7 @@ from dockyard.db.batch_sql import bigint_arrays, double_arrays, integer_arrays, 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.purge import PurgeSteps, purge_by_id_range
+from dockyard.errors import ConflictError
 from dockyard.runtime.clock import Clock
 from dockyard.saga.log import (
     COMPENSATING,
@@ -52,6 +53,14 @@ INSERT_SAGAS = text(
     *timestamp_arrays("started_at"),
     *bigint_arrays("owner_tokens"),
 )
+
+SELECT_REUSED_ID = text(
+    """
+    SELECT saga_id, sagas.saga
+      FROM unnest(:saga_ids, :sagas, :inputs) AS new (saga_id, saga, input) JOIN dockyard.sagas USING (saga_id)
+     WHERE sagas.saga <> new.saga OR sagas.input - sensitive <> new.input::jsonb - sensitive LIMIT 1
+    """
+).bindparams(*text_arrays("saga_ids", "sagas", "inputs"))
 
 # Locks sagas, appends their entries, and updates the status and the owner of those in `changed_ids`. Returns the
 # previous owners for the fencing check, and the number of new entries: an existing entry is left unchanged.
@@ -173,21 +182,31 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
     """Insert sagas in the caller's transaction, and return those whose ids were not in use.
 
     Pass them to `SagaExecutor.start` after the transaction has committed.
+
+    Raises:
+        ConflictError: If an id is in use by another saga, or by one with another input. The caller must roll back.
     """
-    first_by_id = {instance.saga_id: instance for instance in reversed(instances)}
-    unique = list(reversed(first_by_id.values()))
     columns = {
-        "saga_ids": [instance.saga_id for instance in unique],
-        "sagas": [instance.saga for instance in unique],
-        "versions": [instance.version for instance in unique],
-        "inputs": [msgspec.json.encode(instance.input).decode() for instance in unique],
-        "traceparents": [instance.traceparent for instance in unique],
-        "started_at": [instance.started_at for instance in unique],
-        "owner_tokens": [instance.owner_token for instance in unique],
-        "sensitive": [",".join(instance.sensitive) for instance in unique],
-        "steps_hashes": [instance.steps_hash for instance in unique],
+        "saga_ids": [instance.saga_id for instance in instances],
+        "sagas": [instance.saga for instance in instances],
+        "versions": [instance.version for instance in instances],
+        "inputs": [msgspec.json.encode(instance.input).decode() for instance in instances],
+        "traceparents": [instance.traceparent for instance in instances],
+        "started_at": [instance.started_at for instance in instances],
+        "owner_tokens": [instance.owner_token for instance in instances],
+        "sensitive": [",".join(instance.sensitive) for instance in instances],
+        "steps_hashes": [instance.steps_hash for instance in instances],
     }
-    return [first_by_id[saga_id] for saga_id in (await connection.execute(INSERT_SAGAS, columns)).column()]
+    inserted = (await connection.execute(INSERT_SAGAS, columns)).column()
+    if len(inserted) < len(instances):
+        compared = {name: columns[name] for name in ("saga_ids", "sagas", "inputs")}
+        if reused := (await connection.execute(SELECT_REUSED_ID, compared)).one_or_none():
+            raise ConflictError(
+                f"{reused.saga_id} is the id of a different run, of saga {reused.saga}; add another suffix to the id",
+                code="saga-id-reused",
+            )
+    first_by_id = {instance.saga_id: instance for instance in reversed(instances)}
+    return [first_by_id[saga_id] for saga_id in inserted]
 
 
 async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:

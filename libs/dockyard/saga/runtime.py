@@ -25,7 +25,7 @@ from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
 from dockyard.personal_data import marked_keys
 from dockyard.saga import decisions, waits
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import EXTERNAL, LOCAL, WAIT, Decision
+from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Decision
 from dockyard.saga.executor import SagaExecutor
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import IdempotentStepRunner, LocalStepRunner
@@ -46,6 +46,7 @@ from dockyard.saga.remote_participant import open_participant
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.state_machine import COMPENSATED, SagaState, fold
 from dockyard.saga.timeline import describe_state
+from dockyard.saga.undo import StepFinder
 from dockyard.saga.versions import DeclaredSagas
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
@@ -166,6 +167,7 @@ class CoordinatorRuntime:
                 LOCAL: local_steps,
                 EXTERNAL: IdempotentStepRunner(settings),
                 WAIT: waits.WaitRunner(context.database),
+                FINDER: StepFinder(context.database, self.load),
                 **self.participants,
             },
             self.log,

@@ -13,34 +13,45 @@ from itertools import islice
 from typing import Any
 
 from dockyard.payloads import to_safe_text
-from dockyard.saga.definition import Condition, Items, RemoteActivity, SagaPlan, Step
+from dockyard.saga.definition import Condition, Items, RemoteActivity, SagaPlan, Step, StepKind
 from dockyard.saga.log_entries import AnyLogEntry, ConditionDecided, ItemsDecided, SelectionEntry
 from dockyard.saga.run import SagaRun, decode_stored
 
-# A participant accepts step names of up to 100 characters. This leaves 59 for the declared name.
-READABLE_KEY = re.compile(r"[A-Za-z0-9_-]{1,40}")
+READABLE_ITEM = re.compile(r"[A-Za-z0-9_-]{1,40}")
+# What a participant accepts.
+KEY_LENGTH_MAX = 100
 DECLARED_NAME_LENGTH_MAX = 59
 
 
-def item_step_name(declared_name: str, key: str) -> str:
-    """Return the name of an item's step, such as `check:ada`. A key that is long or has other characters is hashed."""
-    suffix = key if READABLE_KEY.fullmatch(key) else f"sha.{hashlib.sha256(key.encode()).hexdigest()[:32]}"
-    return f"{declared_name}:{suffix}"
+def step_key(name: str, saga_id: str) -> str:
+    """Return the key of a saga's step: `pay` in the saga `ord_1`, and `pay.refund-2` in the saga `ord_1/refund-2`.
+
+    Together with the transaction id it names one effect, so two sagas never share one. The first saga's key is also
+    the one that a choreography uses. No name or suffix has a dot or a colon, so different steps have different keys.
+    """
+    return _shorten(".".join([name, *saga_id.split("/")[1:]]))
 
 
-def external_step_key(name: str, saga_id: str) -> str:
-    """Return an external step's name in idempotency records, such as `notify:cancel` for the saga `trip_1/cancel`."""
-    suffix = saga_id.partition("/")[2]
-    return item_step_name(name, suffix) if suffix else name
+def item_key(key: str, item: str) -> str:
+    """Add an item to a step's key or name, as in `pay:ada`. An item that is long or has other characters is hashed."""
+    return _shorten(f"{key}:{item if READABLE_ITEM.fullmatch(item) else 'sha.' + _hash(item)}")
+
+
+def _shorten(key: str) -> str:
+    return key if len(key) <= KEY_LENGTH_MAX else f"{key[: KEY_LENGTH_MAX - 33]}.{_hash(key)}"
+
+
+def _hash(value: str) -> str:
+    return hashlib.sha256(value.encode()).hexdigest()[:32]
 
 
 def apply_saga_id(plan: SagaPlan, saga_id: str) -> SagaPlan:
-    """Return the plan of one saga, whose external steps share no key with other sagas of its transaction id."""
+    """Return the plan of one saga, whose commands have its own keys. An `undo` step gets those of another saga."""
 
     def with_own_key(step: Step) -> Step:
-        if not step.is_external:
+        if not isinstance(step.do, RemoteActivity) or step.undoes:
             return step
-        key = external_step_key(step.name, saga_id)
+        key = step_key(step.do.key, saga_id)
         return replace(step, do=_with_key(step.do, key), undo=_with_key(step.undo, key))
 
     return replace(plan, steps=tuple(map(with_own_key, plan.steps))) if "/" in saga_id else plan
@@ -93,6 +104,8 @@ def expand(step: Step, entry: SelectionEntry) -> Iterator[Step]:
     """Yield the steps that replace a step after a selection. The second phase of a hold follows its first phase."""
     if entry.step not in {step.name, step.first_phase}:
         yield step
+    elif isinstance(entry, ItemsDecided) and step.undoes:
+        yield from (_undo_step(step, entry, index) for index in range(len(entry.keys)))
     elif isinstance(entry, ItemsDecided):
         yield from (_item_step(step, entry, index) for index in range(len(entry.keys)))
     elif entry.value:
@@ -101,13 +114,13 @@ def expand(step: Step, entry: SelectionEntry) -> Iterator[Step]:
 
 def _item_step(step: Step, entry: ItemsDecided, index: int) -> Step:
     assert isinstance(step.do, RemoteActivity)
-    key, codec = item_step_name(step.do.key, entry.keys[index]), step.do.action.request_codec
+    key, codec = item_key(step.do.key, entry.keys[index]), step.do.action.request_codec
     do = replace(step.do, key=key)
     if step.selector is not None:
         do = replace(do, build_request=lambda _: decode_stored(codec, entry.requests[index]))
     return replace(
         step,
-        name=item_step_name(step.name, entry.keys[index]),
+        name=item_key(step.name, entry.keys[index]),
         do=do,
         undo=_with_key(step.undo, key),
         group=step.group or f"items of {step.name}",
@@ -116,6 +129,13 @@ def _item_step(step: Step, entry: ItemsDecided, index: int) -> Step:
     )
 
 
+def _undo_step(step: Step, entry: ItemsDecided, index: int) -> Step:
+    """Return the step that undoes one key. Once the first key is undone, the others must follow."""
+    key = entry.keys[index]
+    undo = replace(step, do=_with_key(step.do, key), undoes=None, kind=StepKind.RETRIABLE if index else step.kind)
+    return undo if len(entry.keys) == 1 else replace(undo, name=_shorten(f"{step.name}:{key}"), item_of=step.name)
+
+
 def read_items(step: Step, name: str, results: Any) -> dict[str, Any]:
     """Return the typed results of a `for_each` step by key. Raises `KeyError` unless all items have one."""
-    return {key: decode_stored(step.result_codec, results[item_step_name(name, key)]) for key in results[name]}
+    return {key: decode_stored(step.result_codec, results[item_key(name, key)]) for key in results[name]}

@@ -300,7 +300,9 @@ def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
         case StepPending() | StepRejected() | StepFailed() | UndoDone() | UndoFailed():
             return _apply_attempt(state, entry)
         case ItemsDecided(step=step, keys=keys):
-            return replace(state, results={**state.results, step: keys})
+            # The failed searches of an `undo` step do not count against its commands.
+            steps = {name: progress for name, progress in state.steps.items() if name != step}
+            return replace(state, steps=steps, results={**state.results, step: keys})
         case Suspended():
             return replace(state, phase=phase)
         case WokeUp():

@@ -30,7 +30,16 @@ from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, de
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import Deadline
-from dockyard.saga.definition import Activity, LocalActivity, RemoteActivity, SagaPlan, Step, StepKind, WaitActivity
+from dockyard.saga.definition import (
+    Activity,
+    LocalActivity,
+    OtherSteps,
+    RemoteActivity,
+    SagaPlan,
+    Step,
+    StepKind,
+    WaitActivity,
+)
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import (
     REQUEST_FAILED,
@@ -38,6 +47,7 @@ from dockyard.saga.log_entries import (
     AnyLogEntry,
     DefaultUsed,
     FaultKind,
+    ItemsDecided,
     StepDone,
     StepFailed,
     StepPending,
@@ -45,7 +55,7 @@ from dockyard.saga.log_entries import (
     UndoDone,
     UndoFailed,
 )
-from dockyard.saga.run import PendingStep, SagaRun
+from dockyard.saga.run import PendingStep, SagaRun, transaction_id_of
 from dockyard.saga.selection import select
 from dockyard.saga.state_machine import DoStepInstruction, SagaState, UndoStepInstruction
 from dockyard.telemetry import metrics
@@ -173,6 +183,8 @@ class StepInvoker:
         step = saga.step(instruction.step)
         if isinstance(instruction, DoStepInstruction):
             attempt = self.new_attempt(instance, saga, state, step, "do", instruction.attempt)
+            if step.undoes:
+                return await self._find_keys(step.undoes, attempt)
             try:
                 return await self._do(step, state, attempt, may_wait=self._may_wait_for_rollout(instance, saga))
             except PendingError as pending:
@@ -189,6 +201,20 @@ class StepInvoker:
                 return entry
         except RejectedError as rejection:
             return _to_rejected(step, rejection, is_stored=True)  # No attempt was sent without the selection.
+
+    async def _find_keys(self, wanted: OtherSteps, attempt: ActivityAttempt) -> AnyLogEntry:
+        """Return the entry that lists the keys of an `undo` step. If they are not known, the attempt has failed."""
+        assert attempt.run is not None
+        try:
+            with _rejecting_errors("`saga_id` function", attempt.saga_id, attempt.step, is_logged=attempt.number > 1):
+                saga_id = wanted.saga_id(attempt.run) if wanted.saga_id else attempt.transaction_id
+                if transaction_id_of(saga_id) != attempt.transaction_id:
+                    raise ValueError(f"{saga_id} is not the id of a saga of the transaction {attempt.transaction_id}")
+            keys = await self._execute(wanted, replace(attempt, saga_id=saga_id))
+        except DockyardError as error:
+            kind = FaultKind.UNAVAILABLE if isinstance(error, UnavailableError) else FaultKind.IN_DOUBT
+            return StepFailed(attempt.step, attempt.number, kind, to_safe_text(error.message))
+        return ItemsDecided(attempt.step, tuple(keys), saga_id=saga_id)
 
     async def _record_pending(
         self, saga: SagaPlan, step: Step, attempt: ActivityAttempt, pending: PendingError

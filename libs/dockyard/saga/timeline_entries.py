@@ -126,7 +126,9 @@ def _is_in_trail(entry: AnyLogEntry, outcome: TrailOutcome | None) -> bool:
 
 
 def _is_bookkeeping(entry: AnyLogEntry, step: Step) -> bool:
-    """Return whether a log entry is the success of a step that the framework has added, and that does no work."""
+    """Return whether a log entry is the only key of an `undo`, or the success of a step that does no work."""
+    if isinstance(entry, ItemsDecided):
+        return True  # A step with items is no longer in the plan.
     return isinstance(entry, StepDone | UndoDone) and isinstance(step.do, LocalActivity) and step.do.handler is None
 
 

@@ -117,6 +117,8 @@ class SagaSpanRecorder:
         match entry:
             case log_entries.StepDone() | log_entries.UndoDone() | log_entries.StepRejected():
                 self._step_spans.pop(entry.step, INVALID_SPAN).end()
+            case log_entries.ItemsDecided() if len(entry.keys) != 1:  # The search of an `undo` step with items.
+                self._step_spans.pop(entry.step, INVALID_SPAN).end()
             case log_entries.StepPending():
                 span = self._step_spans.pop(entry.step, INVALID_SPAN)
                 span.add_event("pending", {"message": entry.message})

@@ -494,12 +494,13 @@ class Service(Generic[S]):
         """
         if any(servicer.name == COORDINATOR_SERVICE for servicer in self._apis.servicers):
             raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas at once")
-        compiled = compile_sagas(self.name, sagas)
+        choreographed = [step.action for tracker in choreographies for step in tracker.steps]
+        compiled = compile_sagas(self.name, sagas, choreographed)
         for tracker in choreographies:
             self.resource(tracker._open)
         if choreographies:
             transactions = ChoreographySource(lambda: self.context, choreographies, transactions)
-        participants = [step.action.participant for tracker in choreographies for step in tracker.steps]
+        participants = [action.participant for action in choreographed]
         running = self.resource(lambda context: open_coordinator(context, compiled, transactions, participants))
         for step in list_external_steps(compiled.values()):
             step_action = ExternalStepAction(lambda: self.context, lambda: running().runtime, step)

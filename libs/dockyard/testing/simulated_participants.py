@@ -13,8 +13,9 @@ from dockyard.errors import DockyardError, PendingError, RejectedError
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import name_of
 from dockyard.saga.compiler import DECISION_STEPS, CompiledSaga
-from dockyard.saga.definition import Activity, LocalActivity, RemoteActivity, Step, StepKind, WaitActivity
+from dockyard.saga.definition import Activity, LocalActivity, OtherSteps, RemoteActivity, Step, StepKind, WaitActivity
 from dockyard.saga.run import SagaRun, SagaStep
+from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.waits import SignalOutcome, pending_error, timed_out_error
 from dockyard.testing.simulated_transaction import SimulatedTransaction, Store, VirtualClock
@@ -94,6 +95,8 @@ class ScriptedParticipants:
     async def execute(self, activity: Activity, attempt: ActivityAttempt) -> Any:
         """Answer one attempt of a step, a compensation or a hook."""
         assert attempt.run is not None
+        if isinstance(activity, OtherSteps):
+            return [activity.step or activity.action.name]  # No other saga is simulated.
         step = self.declared.get(attempt.step.partition(":")[0])
         if isinstance(activity, LocalActivity):
             return await self._execute_local(activity, step, attempt, attempt.run)
@@ -118,7 +121,7 @@ class ScriptedParticipants:
         if (Operation.DO, f"{name}()") in self._scripts:
             return self._play(self._scripts[Operation.DO, f"{name}()"], run, self._count(step, name))
         self._count(step, name)
-        tx = SimulatedTransaction(self.store.copy(), self._clock, run.id, step, name)
+        tx = SimulatedTransaction(self.store.copy(), self._clock, run.id, step and step_key(step, run.saga_id), name)
         with _failing_on_bugs(name):
             result = await function(tx)
         self.store = tx.store

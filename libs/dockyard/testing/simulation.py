@@ -17,7 +17,7 @@ from dockyard.execution.signatures import name_of
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import EXTERNAL, LOCAL, WAIT, Decision, LocalActivity, RemoteActivity
+from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Decision, LocalActivity, RemoteActivity
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import (
     REQUEST_FAILED,
@@ -133,7 +133,7 @@ class SimulatedSaga(StepResults):
         super().__init__({}, saga.mode)
         self._saga, self._plan, self._instance = saga, saga.plan, instance
         self._participants, self._clock = participants, clock
-        names = [LOCAL, EXTERNAL, *(activity.participant for activity in saga.remote_activities)]
+        names = [LOCAL, EXTERNAL, FINDER, *(activity.participant for activity in saga.remote_activities)]
         by_name: dict[str, SagaParticipant] = {**dict.fromkeys(names, participants), WAIT: participants.waits}
         self._invoker = StepInvoker(by_name, clock, breakpoint_seconds=0)
         self._state = SagaState()

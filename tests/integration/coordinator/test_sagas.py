@@ -186,7 +186,7 @@ async def test_sensitive_fields_are_erased_when_the_saga_ends(trips: Trips, hote
 async def test_starting_an_existing_saga_does_nothing(trips: Trips, hotels: FakeParticipant) -> None:
     trip_id = await trips.run("completed")
 
-    await trips.start(saga_id=trip_id, nights=9)
+    await trips.start(saga_id=trip_id)
     await trips.run("completed")
 
     assert [command.transaction_id for command in hotels.commands].count(trip_id) == 2

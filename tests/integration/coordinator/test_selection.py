@@ -89,6 +89,23 @@ async def test_takeover_uses_the_stored_items_and_compensates_all_that_may_have_
     assert stored == [{"type": "ItemsDecided", "step": "reserve-room", "keys": ["1", "2", "3"]}], "requests are erased"
 
 
+async def test_takeover_finishes_an_undo_of_items(settings: ServiceSettings, hotels: FakeParticipant) -> None:
+    cancellation = new_saga("cancellation")
+    cancellation.undo(RESERVE_ROOM, pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    release = hotels.pause("undo reserve-room:2")
+    async with Loans(declare_stays()[0], cancellation).running(settings) as first:
+        await first.wait(loan_id := await first.start(Application(nights=(1, 2, 3))))
+        async with first.service.transaction() as tx:
+            first.sagas.start(tx, cancellation, f"{loan_id}/cancel", Application())
+        await hotels.until_reached("undo reserve-room:2")
+    release.set()
+
+    async with Loans(declare_stays()[0], cancellation).running(settings) as second:
+        assert (await second.wait(f"{loan_id}/cancel")).state == "completed"
+
+    assert list(hotels.effects[loan_id]) == ["send-voucher"]
+
+
 async def test_invalid_item_list_fails_the_saga_before_any_item_is_sent(
     settings: ServiceSettings, hotels: FakeParticipant
 ) -> None:

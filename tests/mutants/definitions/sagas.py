@@ -6,6 +6,7 @@ STATE_MACHINE = "tests/unit/saga/test_state_machine.py"
 UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py"
 CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
 VERSIONS = "tests/integration/coordinator/test_versions.py"
+LATER_SAGAS = "tests/integration/coordination/test_later_sagas.py"
 EXTERNAL_STEPS = "tests/integration/coordinator/test_external_steps.py"
 COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
 SAGA_LOG = "tests/conformance/test_saga_log.py"
@@ -21,11 +22,32 @@ MUTANTS = (
         (f"{EXTERNAL_STEPS}::test_each_saga_of_a_transaction_makes_its_own_call",),
     ),
     Mutant(
-        "external steps: the sagas of a transaction share their keys",
+        "saga: the sagas of a transaction share their keys",
         "libs/dockyard/saga/selection.py",
-        "item_step_name(name, suffix) if suffix else name",
-        "name",
-        (f"{EXTERNAL_STEPS}::test_each_saga_of_a_transaction_makes_its_own_call",),
+        '[name, *saga_id.split("/")[1:]]',
+        "[name]",
+        (f"{LATER_SAGAS}::test_each_saga_has_its_own_effects_and_undo_reverses_those_of_one",),
+    ),
+    Mutant(
+        "undo: the items of the other saga are left out",
+        "libs/dockyard/saga/undo.py",
+        "keys += [item_key(key, item) for item in state.results[name]]",
+        "keys.append(key)",
+        (f"{LATER_SAGAS}::test_each_saga_has_its_own_effects_and_undo_reverses_those_of_one",),
+    ),
+    Mutant(
+        "undo: it finishes while the other saga may still start items",
+        "libs/dockyard/saga/undo.py",
+        "elif not (state.outcome or state.undo or state.step_state(name).done):",
+        "elif False:",
+        (f"{LATER_SAGAS}::test_undo_does_not_finish_while_the_other_saga_may_start_items",),
+    ),
+    Mutant(
+        "undo: a cancellation fails after it has undone an item",
+        "libs/dockyard/saga/selection.py",
+        "StepKind.RETRIABLE if index else step.kind",
+        "step.kind",
+        (f"{LATER_SAGAS}::test_cancellation_can_fail_only_until_it_has_undone_an_item",),
     ),
     Mutant(
         "external steps: a saga without records is continued as if it had them",

@@ -180,8 +180,10 @@ def get_closing_failure(target: SagaTarget, decision: Decision) -> Failure | Non
 
 def expect_after_skip(target: SagaTarget, step_name: str) -> list[ExpectedEffect]:
     """Return what the participant's records must show if a skipped step was really done or compensated."""
-    activity = target.saga.plan.step(step_name).do
-    return [_expect(activity, completes=target.state.undo is None)] if isinstance(activity, RemoteActivity) else []
+    step = target.saga.plan.step(step_name)
+    if step.undoes:  # Its keys are not known, so any effect may be one that it should have reversed.
+        return [ExpectedEffect(step.do.participant, "", is_applied=False)]
+    return [_expect(step.do, completes=target.state.undo is None)] if isinstance(step.do, RemoteActivity) else []
 
 
 def expect_after_close(target: SagaTarget, decision: Decision) -> list[ExpectedEffect]:
