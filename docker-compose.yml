@@ -21,7 +21,7 @@ x-service: &service
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
   # Time for a graceful shutdown: the service fails its readiness check and finishes the work in flight.
-  stop_grace_period: 30s
+  stop_grace_period: 40s
   logging: &logging
     options: {max-size: 10m, max-file: "3"}
 

@@ -1,6 +1,8 @@
 """The entry point of a service process: `python -m dockyard PACKAGE [migrate | revision MESSAGE]`."""
 
 import gc
+import os
+import signal
 import sys
 from importlib.util import find_spec
 
@@ -17,6 +19,8 @@ def main() -> int:
     if not (all(map(str.isidentifier, parts)) and find_spec(parts[0]) and find_spec(find_service_module(package))):
         sys.stderr.write("usage: python -m dockyard PACKAGE [migrate | revision MESSAGE] (it runs PACKAGE.main)\n")
         return 2
+    if os.getpid() == 1:  # The first process of a container ignores a signal for which it has no handler yet.
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     gc.set_threshold(STARTUP_GC_THRESHOLD)
     from dockyard.service import serve  # noqa: PLC0415  (the threshold must be set first)
 

@@ -177,6 +177,11 @@ class ServiceSpec:
             for name, value in settings.items()
         }
 
+    def get_seconds(self, setting: str, default: float) -> float:
+        """Return a duration from the service's settings, or `default`. The service itself refuses an invalid one."""
+        value = self.environ.get(self.env_prefix + setting.upper(), "")
+        return float(value) if re.fullmatch(r"\d+(\.\d*)?", value) else default
+
     def with_port_offset(self, offset: int) -> "ServiceSpec":
         """Return a copy with `offset` added to every enabled port, except an application's own."""
         return replace(

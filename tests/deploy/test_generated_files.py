@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -12,6 +13,7 @@ import pytest
 import yaml
 
 from dockyard_cli.deployment import create_deployment, find_changes, write_generated_files
+from dockyard_cli.deployment.render import render_generated_files
 from dockyard_cli.remote_deployment import RemoteDeployment
 from dockyard_cli.system import SystemFileError
 from tests.deploy.conftest import create_secrets
@@ -139,6 +141,16 @@ def test_compose_passes_on_a_services_options_and_settings(tmp_path: Path) -> No
         "bank": "http://bank-http:8205",
         "visas": "https://visas.example:8443/v1",
     }
+
+
+def test_the_grace_periods_cover_a_long_drain(tmp_path: Path) -> None:
+    system = create_varied_project(tmp_path)
+    spec = system.services["hotels"]
+    services = {**system.services, "hotels": replace(spec, environ=spec.to_environ({"drain_seconds": 120}))}
+    files = render_generated_files(replace(system, services=services))
+    assert "stop_grace_period: 150s" in files["docker-compose.yml"]
+    for path in ("k8s/base/hotels.yaml", "k8s/chart/templates/services.yaml"):
+        assert "terminationGracePeriodSeconds: 150" in files[path]
 
 
 def test_the_cli_finds_a_service_that_was_added_after_the_secrets_were_created(tmp_path: Path) -> None:

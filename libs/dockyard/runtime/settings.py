@@ -315,7 +315,11 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         " can remove it.",
     )
     drain_seconds: float = Field(
-        default=10.0, gt=0, le=300, description="How long a stopping process waits for work in flight to finish."
+        default=10.0,
+        gt=0,
+        le=300,
+        description="How long a stopping process waits for work in flight to finish. If it still runs three seconds"
+        " later, it logs what hangs and exits with 1.",
     )
     reuse_port: bool = Field(
         default=False,

@@ -4,18 +4,17 @@ A running service stops only on a signal, or on an error that restarting a backg
 `dockyard.runtime.background_tasks`). A startup failure is reported in one sentence. See ADR 13 and ADR 22.
 
 Exit codes: 0 for a requested shutdown, 2 for invalid settings, 3 for a problem in the environment (a port, the database
-or its schema), and 1 for anything else.
+or its schema), and 1 for anything else, including a shutdown that hung (see `dockyard.runtime.shutdown_watchdog`).
 """
 
 import asyncio
 import gc
 import os
 import resource
-import signal
 import socket
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib import import_module
@@ -44,6 +43,7 @@ from dockyard.runtime.settings import (
     load_settings,
     split_list,
 )
+from dockyard.runtime.shutdown_watchdog import ShutdownWatchdog
 from dockyard.runtime.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
@@ -176,8 +176,10 @@ def _start(service: ServiceDefinition[S]) -> int:
     tracer_provider = create_tracer_provider(service.name)
     failpoints.arm(settings.failpoint)
     trace.set_tracer_provider(tracer_provider)
+    handover_seconds = HANDOVER_DELAY_SECONDS if settings.reuse_port else 0
+    watchdog = ShutdownWatchdog(handover_seconds + settings.shutdown_delay_seconds, settings.drain_seconds)
     try:
-        return _run(service.name, lambda: _serve(service, settings))
+        return _run(service.name, lambda: _serve(service, settings, watchdog))
     finally:
         tracer_provider.shutdown()
 
@@ -219,16 +221,31 @@ def _report_error(message: str, code: int) -> int:
     return code
 
 
-async def _serve(service: ServiceDefinition[S], settings: S) -> None:
+async def _serve(service: ServiceDefinition[S], settings: S, watchdog: ShutdownWatchdog) -> None:
     _raise_open_files_limit()
     sockets = [
         bind_http(settings.host, port, reuse_port=settings.reuse_port)
         for port in (settings.http_port, settings.admin_http_port)
     ]
-    async with service.build(settings) as components:
-        shutdown: ShutdownFuture = asyncio.get_running_loop().create_future()
-        with _handle_signals(shutdown):
-            await _serve_until_shutdown(shutdown, settings, components, sockets)
+    shutdown: ShutdownFuture = asyncio.get_running_loop().create_future()
+    shutdown.add_done_callback(lambda _: watchdog.arm(should_delay=True))  # For a fatal error.
+    starting = asyncio.current_task()
+
+    def stop(should_delay: bool) -> None:
+        if not shutdown.done():
+            shutdown.set_result(should_delay)
+        if starting:
+            starting.cancel()
+
+    with watchdog.handle_signals(stop):
+        try:
+            async with service.build(settings) as components:
+                starting = None
+                await _serve_until_shutdown(shutdown, settings, components, sockets)
+        except asyncio.CancelledError:
+            if not (starting and shutdown.done()):
+                raise
+            log.info("stopped during startup")
 
 
 async def _serve_until_shutdown(
@@ -421,25 +438,3 @@ def _raise_open_files_limit() -> None:
     limit = OPEN_FILES_LIMIT if hard == resource.RLIM_INFINITY else min(OPEN_FILES_LIMIT, hard)
     if soft < limit:
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-
-
-@contextmanager
-def _handle_signals(shutdown: ShutdownFuture) -> Iterator[None]:
-    """Install signal handlers so that the first SIGTERM or SIGINT shuts down gracefully and the second exits at once.
-
-    SIGTERM applies the shutdown delay, so that clients can move to another replica. SIGINT skips it.
-    """
-    loop = asyncio.get_running_loop()
-
-    def stop(should_delay: bool) -> None:
-        if shutdown.done():
-            os._exit(1)
-        shutdown.set_result(should_delay)
-
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop, number == signal.SIGTERM)
-    try:
-        yield
-    finally:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.remove_signal_handler(number)

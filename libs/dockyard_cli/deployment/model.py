@@ -24,6 +24,9 @@ CONNECTIONS_PER_REPLICA = 16
 # For migrations, the audit and administrators.
 SPARE_CONNECTIONS = 20
 MIGRATION_MEMORY_MIB_MIN = 192
+SHUTDOWN_SETTINGS = {"shutdown_delay_seconds": 5, "drain_seconds": 10}
+# A service ends itself at most four seconds after the drain time. The rest is for a busy machine.
+GRACE_MARGIN_SECONDS = 25
 # YAML 1.1 does not read these words as strings.
 YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 # The templates use these names for containers, Kubernetes objects and files, or for a part of such names.
@@ -192,6 +195,12 @@ class Deployment:
             if service.name in pair
         }
 
+    @property
+    def grace_seconds(self) -> int:
+        """The time from SIGTERM to SIGKILL, which covers the longest shutdown that `dockyard.toml` configures."""
+        shutdowns = (sum(s.spec.get_seconds(*item) for item in SHUTDOWN_SETTINGS.items()) for s in self.services)
+        return int(max(shutdowns)) + GRACE_MARGIN_SECONDS
+
     def compose_environ(self, service: DeployedService) -> dict[str, str]:
         """Return a service's environment variables in Compose."""
         hosts = [host for replica in service.replicas for host in (replica, f"{replica}-admin")]
@@ -236,7 +245,7 @@ class Deployment:
             peer.name: (production and peer.deploy.simulates) or f"http://{peer.host_name}:{peer.http_port}"
             for peer in service.http_peers
         }
-        shutdown = service.spec.to_environ({"shutdown_delay_seconds": 5, "drain_seconds": 10})
+        shutdown = service.spec.to_environ(SHUTDOWN_SETTINGS)
         environ = service.environ([service.host, f"{service.host}-admin", *hosts], urls, service.secrets)
         return environ | {name: value for name, value in shutdown.items() if name not in environ}
 

@@ -44,8 +44,8 @@ HTTP2_PREFACE, HTTP2_FRAME_TYPE_AT = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes
 # requests in flight.
 SHUTDOWN_DELAY_SECONDS = 4.0
 DRAIN_SECONDS = 6.0
-# Allows extra time for the interpreter to exit on a busy machine.
-SERVICE_STOP_TIMEOUT_SECONDS = DRAIN_SECONDS + 7.0
+# A service ends itself at most four seconds after the drain time. The rest is for a busy machine.
+STOP_MARGIN_SECONDS = 7.0
 TRACES_STOP_TIMEOUT_SECONDS = 3.0
 CONSOLE_STOP_TIMEOUT_SECONDS = 5.0
 # When more service processes start at once, the readiness timeout grows in proportion.
@@ -223,6 +223,8 @@ def service_spec(
         f"{service.env_prefix}SHUTDOWN_DELAY_SECONDS": str(SHUTDOWN_DELAY_SECONDS),
         f"{service.env_prefix}DRAIN_SECONDS": str(DRAIN_SECONDS),
     }
+    stop_seconds = service.get_seconds("drain_seconds", DRAIN_SECONDS) + STOP_MARGIN_SECONDS
+    delay_seconds = service.get_seconds("shutdown_delay_seconds", SHUTDOWN_DELAY_SECONDS)
     # The interpreter and the libraries may read other variables only once, which the supervisor has already done.
     can_fork = all(variable.startswith(service.env_prefix) for variable in service.environ)
 
@@ -241,8 +243,8 @@ def service_spec(
         spawn=spawn,
         readiness_probe=is_ready,
         liveness_probe=lambda: _is_healthy(service.http_port),
-        stop_signals=((signal.SIGINT, SERVICE_STOP_TIMEOUT_SECONDS),),
-        drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
+        stop_signals=((signal.SIGINT, stop_seconds),),
+        drain_signals=((signal.SIGTERM, delay_seconds + stop_seconds),),
         ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / PROCESSES_PER_READY_TIMEOUT),
         retries_failed_start=not development,
         # The services spend their start on imports. Polling more often would only compete with them for CPU.

@@ -1,5 +1,6 @@
 """Tests of a service process's lifecycle: graceful shutdown, port handover and exit on fatal errors."""
 
+import json
 import os
 import socket
 import subprocess
@@ -232,3 +233,112 @@ def test_drain_runs_after_background_task_cleanup() -> None:
 """
     )
     assert (result.returncode, "noted: task cleanup\n" in result.stderr) == (0, True), result.stderr
+
+
+FORK_AND_SIGNAL = """
+    import multiprocessing, time
+    from concurrent.futures import ProcessPoolExecutor
+    fork = multiprocessing.get_context("fork")
+    for _ in range(10):  # At once, so that the signal may arrive before the child has run any code.
+        (child := fork.Process(target=time.sleep, args=(300,))).start()
+        child.terminate()
+        await asyncio.to_thread(child.join, 2)
+        noted.append(child.exitcode)
+        child.kill()
+    with ProcessPoolExecutor(1, fork) as pool:
+        noted.append(type(pool.submit(signal.raise_signal, signal.SIGINT).exception()).__name__)
+    program = await asyncio.create_subprocess_exec("sleep", "300")
+    program.terminate()
+    noted.append(await program.wait())
+    hung_up = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, hung_up.set)
+    os.kill(os.getpid(), signal.SIGHUP)
+    await hung_up.wait()
+    os.kill(os.getpid(), signal.SIGTERM)
+    await asyncio.Event().wait()
+"""
+
+
+def test_a_signal_to_a_child_process_stops_only_the_child() -> None:
+    result = run_service(FORK_AND_SIGNAL)
+    assert result.returncode == 0, result.stderr
+    assert f"noted: {'-15 ' * 10}KeyboardInterrupt -15\n" in result.stderr
+
+
+# A service that sends itself SIGTERM, and in which the test's code hangs at one of three points.
+HANGING_SCRIPT = """
+import asyncio, ctypes, os, signal, sys, threading
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.runtime.settings import ServiceSettings
+from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
+from fastapi import APIRouter
+
+def terminate():
+    threading.Timer(0.05, os.kill, [os.getpid(), signal.SIGTERM]).start()
+
+def stuck():
+    threading.Event().wait()
+
+def stuck_in_c():
+    mutex, lock = ctypes.create_string_buffer(256), ctypes.CDLL(None).pthread_mutex_lock
+    if sys.platform != "linux":
+        stuck()
+    lock(mutex), lock(mutex)
+
+async def stuck_uncancellable():
+    while True:
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+
+async def loop():
+    terminate()
+    {running}
+    await asyncio.Event().wait()
+
+@asynccontextmanager
+async def build(settings):
+    {starting}
+    apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
+    yield ServiceComponents(*apps, background_tasks=[loop])
+    {closing}
+
+sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
+"""
+
+
+def start_hanging_service(drain_seconds: float, **code: str) -> "subprocess.Popen[str]":
+    code = {"starting": "pass", "running": "pass", "closing": "pass"} | code
+    command = [sys.executable, "-c", HANGING_SCRIPT.format(**code)]
+    environment = environ(free_port(), DRAIN_SECONDS=str(drain_seconds))
+    return subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True)
+
+
+@pytest.mark.sweep_except("loop", "thread")
+@pytest.mark.parametrize(
+    ("point", "code", "culprit"),
+    [
+        ("running", "stuck_in_c()", "stuck_in_c:"),
+        ("running", "threading.Thread(target=stuck).start()", "stuck:"),
+        ("running", "await asyncio.to_thread(stuck)", "stuck:"),
+        ("running", "await stuck_uncancellable()", "stuck_uncancellable:"),
+        ("closing", "await asyncio.Event().wait()", "build:"),
+        ("starting", "terminate(); await stuck_uncancellable()", "stuck_uncancellable:"),
+    ],
+    ids=["loop", "thread", "executor", "task", "resource", "startup"],
+)
+def test_a_shutdown_that_hangs_is_forced_and_names_the_cause(point: str, code: str, culprit: str) -> None:
+    with start_hanging_service(0.1, **{point: code}) as service:
+        try:
+            report = json.loads(service.communicate(timeout=WAIT_TIMEOUT_SECONDS)[1].splitlines()[-1])
+        finally:
+            service.kill()
+    assert service.returncode == 1
+    assert culprit in str([report["threads"], report["tasks"]])
+
+
+def test_sigterm_cancels_the_startup() -> None:
+    with start_hanging_service(300, starting="terminate(); await asyncio.Event().wait()") as service:
+        assert "stopped during startup" in service.communicate()[1]
+    assert service.returncode == 0
