@@ -11,6 +11,7 @@ import httpx
 
 from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.runtime.http_responses import no_cookies
 from dockyard_cli.api_client import REQUEST_TIMEOUT_SECONDS, idempotency_header, parse_api_error
 from dockyard_cli.credentials import tls_verify
 
@@ -125,6 +126,7 @@ async def open_client(
         headers=headers,
         timeout=REQUEST_TIMEOUT_SECONDS,
         trust_env=False,
+        cookies=no_cookies(),
         verify=tls_verify(max(urls.values(), key=lambda url: url.startswith("https:"))),
     ) as http:
         yield RetryingHttpClient(http, urls, clock, clock.monotonic() + timeout_seconds)

@@ -5,7 +5,6 @@ import secrets
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
-from http.cookiejar import CookieJar, DefaultCookiePolicy
 from urllib.parse import quote
 
 import httpx
@@ -147,8 +146,6 @@ class PaymentProvider:
             response_bytes_max=RESPONSE_BYTES_MAX,
             timeout=httpx.Timeout(timeout_seconds, connect=min(CONNECT_TIMEOUT_SECONDS, timeout_seconds / 2)),
             headers={"Content-Type": "application/json", "Accept-Encoding": "identity", "X-API-Key": api_key},
-            # All customers share this client, so it accepts no cookies.
-            cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
         )
         # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
         self._charges_url = self._client.base_url.join("v1/charges")

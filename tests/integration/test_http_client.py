@@ -2,21 +2,31 @@
 
 import asyncio
 import gzip
+import socket
+import ssl
+import tracemalloc
+import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from datetime import timedelta
 from email.utils import format_datetime
+from http.cookiejar import CookieJar
+from pathlib import Path
 from typing import Any
 
 import httpx
 import pytest
 import pytest_asyncio
+import trustme
 from aiohttp import web
 
-from dockyard.errors import UnavailableError
+from dockyard import Service
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.http.client_errors import HttpInDoubtError, HttpNotDeliveredError
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from dockyard.resilience.http_client import HttpInDoubtError, HttpNotDeliveredError, ResilientHttpClient
+from dockyard.resilience.failure_classification import as_failure
+from dockyard.resilience.http_client import ResilientHttpClient
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_metadata import RequestMetadata, use_request_metadata
 from tests.fakes.manual_clock import ManualClock
@@ -55,18 +65,18 @@ async def hang(request: web.BaseRequest) -> web.StreamResponse:
     return web.Response()
 
 
-async def truncate(request: web.BaseRequest) -> web.StreamResponse:
-    assert request.transport is not None
-    request.transport.write(b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nhalf")
-    request.transport.close()
-    return web.Response()
+def raw(data: bytes) -> ScriptedRequestHandler:
+    async def respond(request: web.BaseRequest) -> web.StreamResponse:
+        assert request.transport is not None
+        request.transport.write(data)
+        request.transport.close()
+        return web.Response()
+
+    return respond
 
 
-async def garble(request: web.BaseRequest) -> web.StreamResponse:
-    assert request.transport is not None
-    request.transport.write(b"not HTTP\r\n\r\n")
-    request.transport.close()
-    return web.Response()
+truncate = raw(b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nhalf")
+garble = raw(b"not HTTP\r\n\r\n")
 
 
 class ScriptedHttpServer:
@@ -76,12 +86,14 @@ class ScriptedHttpServer:
         self.url = ""
         self.script = [status(200)]
         self.bodies: list[bytes] = []
+        self.requests: list[web.BaseRequest] = []
         self.connections: list[Any] = []
         self.clock = InstantSleepClock()
         self.breaker = CircuitBreaker("server", BREAKER, self.clock)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         self.bodies.append(await request.read())
+        self.requests.append(request)
         self.connections.append(request.transport)
         return await (self.script.pop(0) if len(self.script) > 1 else self.script[0])(request)
 
@@ -172,6 +184,7 @@ async def test_a_refused_connection_is_unavailable(server: ScriptedHttpServer) -
             with pytest.raises(HttpNotDeliveredError) as failed:
                 await client.post(f"http://127.0.0.1:{port}")
     assert (failed.value.code, failed.value.request.method) == ("peer-unreachable", "POST")
+    assert isinstance(failed.value, httpx.ConnectError) and "ConnectionRefusedError" in str(failed.value)
 
 
 async def test_a_streamed_request_body_is_sent_once(server: ScriptedHttpServer) -> None:
@@ -208,10 +221,17 @@ async def test_there_is_no_retry_if_retry_after_is_past_the_deadline(server: Scr
 
 
 async def test_a_server_that_hangs_leaves_the_request_in_doubt(server: ScriptedHttpServer) -> None:
-    server.script = [hang]
+    async def has_two_requests() -> bool:
+        return len(server.requests) == 2
+
+    server.script = [status(200), hang, status(200), hang]
     async with server.client() as client:
-        with pytest.raises(HttpInDoubtError, match="timed out"):
+        await client.get("/")  # On an open connection, the next request is sent before any timeout.
+        with pytest.raises(HttpInDoubtError, match="timed out") as failed:
             await client.post("/", timeout=httpx.Timeout(WAIT_TIMEOUT_SECONDS, read=0.05))
+        assert isinstance(failed.value, httpx.ReadTimeout)
+        await until(has_two_requests)
+        await client.get("/")
         with (
             use_request_metadata(RequestMetadata(deadline=0.05)),
             pytest.raises(HttpInDoubtError, match="no response within"),
@@ -289,3 +309,153 @@ async def test_an_open_breaker_fails_fast_and_keeps_the_last_response(server: Sc
         with pytest.raises(HttpNotDeliveredError, match="circuit breaker for server is open"):
             await client.get("/")
     assert len(server.bodies) == 1
+
+
+@pytest.mark.parametrize(
+    ("cookies", "first", "redirected", "next_call"),
+    [
+        (None, None, "session=ada", None),
+        ({"a": "b"}, "a=b", "a=b; session=ada", "a=b"),
+        (CookieJar(), None, "session=ada", "session=ada"),
+    ],
+)
+async def test_a_cookie_lasts_only_for_the_redirects_of_its_call(
+    server: ScriptedHttpServer, cookies: Any, first: str | None, redirected: str, next_call: str | None
+) -> None:
+    server.script = [status(302, headers={"Set-Cookie": "session=ada", "Location": "/home"}), status(200)]
+    async with server.client(cookies=cookies, follow_redirects=True) as client:
+        assert (await client.get("/")).history[0].cookies["session"] == "ada"
+        await client.get("/")
+    assert [request.headers.get("Cookie") for request in server.requests] == [first, redirected, next_call]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"base_url": "http://127.0.0.1"},
+        {"http2": True},
+        {"limits": httpx.Limits()},
+        {"mounts": {"all://": httpx.AsyncBaseTransport()}},
+        {"transport": httpx.AsyncBaseTransport()},
+        {"proxy": "socks5://127.0.0.1"},
+        {"retries": 3},
+    ],
+    ids=lambda options: next(iter(options)),
+)
+def test_an_option_that_would_not_work_is_refused_at_the_declaration(options: dict[str, Any]) -> None:
+    with pytest.raises(ValueError, match=f"`{next(iter(options))}`"):
+        Service("visas").http_client("consulate", **options)
+
+
+async def test_a_request_through_a_proxy_is_retried(server: ScriptedHttpServer) -> None:
+    server.script = [status(503), status(200), status(407)]
+    async with server.client(proxy=server.url.replace("//", "//ada:secret@"), http2=False) as client:
+        assert (await client.get("http://bob:secret@127.0.0.2:1/a")).status_code == 200
+        with pytest.raises(HttpNotDeliveredError, match="the proxy responded with 407"):
+            await client.post("https://127.0.0.2:1/a")
+    assert {request.headers["Proxy-Authorization"] for request in server.requests} == {"Basic YWRhOnNlY3JldA=="}
+    assert server.requests[0].headers["Authorization"] == "Basic Ym9iOnNlY3JldA=="
+
+
+async def test_trust_env_selects_whether_the_proxy_variables_apply(
+    server: ScriptedHttpServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in (("http_proxy", server.url), ("no_proxy", "localhost")):
+        monkeypatch.setenv(name, value)
+    for trust_env in (True, False):
+        async with ResilientHttpClient("http://bank.invalid", server.policy(), trust_env=trust_env) as client:
+            await client.get(f"{server.url}/a")
+    assert [request.raw_path for request in server.requests] == [f"{server.url}/a", "/a"]
+
+
+async def test_the_tls_options_work_and_a_tls_error_is_named(server: ScriptedHttpServer, tmp_path: Path) -> None:
+    ca, tls = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    ca.issue_cert("127.0.0.1").configure_cert(tls)
+    ca.configure_trust(tls)
+    tls.verify_mode = ssl.CERT_REQUIRED
+    ca.cert_pem.write_to_path(ca_file := str(tmp_path / "ca.pem"))
+    ca.issue_cert("client.test").private_key_and_cert_chain_pem.write_to_path(cert := str(tmp_path / "client.pem"))
+    async with await asyncio.get_running_loop().create_server(web.Server(server.handle), "127.0.0.1", ssl=tls) as site:
+        server.url = f"https://127.0.0.1:{site.sockets[0].getsockname()[1]}"
+        for verify in (ca_file, False, ssl.create_default_context(cafile=ca_file)):
+            async with server.client(verify=verify, cert=cert) as client:
+                assert (await client.get("/")).status_code == 200
+        async with server.client() as client:
+            with pytest.raises(HttpNotDeliveredError, match="certificate verify failed"):
+                await client.get("/")
+
+
+async def test_a_timeout_before_the_request_is_sent_is_not_in_doubt(server: ScriptedHttpServer) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        async with server.client(timeout=0.05, attempts_max=1) as client:
+            with pytest.raises(HttpNotDeliveredError, match="timed out") as failed:
+                await client.post(f"https://127.0.0.1:{silent.getsockname()[1]}")
+    assert isinstance(failed.value, httpx.ConnectTimeout)
+
+
+async def test_a_failure_after_a_possible_effect_is_in_doubt(server: ScriptedHttpServer) -> None:
+    with closed_port() as port:
+        server.script = [status(303, headers={"Location": f"http://127.0.0.1:{port}"}), disconnect, status(503)]
+        async with server.client(follow_redirects=True, attempts_max=2) as client:
+            with pytest.raises(HttpInDoubtError, match="cannot connect"):
+                await client.post("/")
+            with pytest.raises(httpx.HTTPStatusError) as failed:
+                (await client.post("/", headers=KEY)).raise_for_status()
+    assert isinstance(as_failure(failed.value), InDoubtError)
+
+
+async def test_only_the_call_policy_repeats_a_request(server: ScriptedHttpServer) -> None:
+    server.script = [status(307, headers={"Location": "/b"}), disconnect]
+    async with server.client(follow_redirects=True) as client:
+        with pytest.raises(HttpInDoubtError, match="the connection closed"):
+            await client.put("/a", content=b"body")
+    assert server.bodies == [b"body"] * (1 + ATTEMPTS)
+
+
+async def test_unusual_response_headers_are_read(server: ScriptedHttpServer) -> None:
+    server.script = [raw(b"HTTP/1.1 200 Cr\xe9\xe9\r\n" + b"A: b\r\n" * 200 + b"Long: " + b"a" * 90_000 + b"\r\n\r\n")]
+    async with server.client() as client:
+        assert len((await client.get("/")).headers["Long"]) == 90_000
+
+
+ENCODERS: dict[str, Callable[[bytes], bytes]] = {
+    "identity": bytes,
+    "gzip": gzip.compress,
+    "deflate": zlib.compress,
+    "Deflate": lambda data: zlib.compress(data, wbits=-zlib.MAX_WBITS),
+    "deflate, gzip": lambda data: gzip.compress(zlib.compress(data)),
+}
+
+
+@pytest.mark.parametrize("stream", [False, True])
+@pytest.mark.parametrize("encoding", ENCODERS)
+async def test_the_size_limit_applies_to_the_decoded_body(
+    server: ScriptedHttpServer, encoding: str, stream: bool
+) -> None:
+    limit, bomb = 100_000, 100_001 if encoding == "identity" else 20_000_000
+    headers = {"Content-Encoding": encoding}
+    server.script = [status(200, body=ENCODERS[encoding](bytes(size)), headers=headers) for size in (limit, bomb)]
+    async with server.client(response_bytes_max=limit) as client:
+
+        async def get() -> bytes:
+            async with aclosing(await client.send(client.build_request("GET", "/"), stream=stream)) as response:
+                return await response.aread()
+
+        assert await get() == bytes(limit)
+        tracemalloc.start()
+        try:
+            with pytest.raises(HttpInDoubtError, match="larger than 100000 bytes"):
+                await get()
+            assert tracemalloc.get_traced_memory()[1] < 50 * limit
+        finally:
+            tracemalloc.stop()
+    assert len(server.requests) == 2, "a retry would get the same response"
+
+
+@pytest.mark.parametrize(("encoding", "cause"), [("br", "not supported"), ("zstd", "not supported"), ("gzip", "gzip")])
+async def test_a_body_that_cannot_be_decoded_is_named(server: ScriptedHttpServer, encoding: str, cause: str) -> None:
+    server.script = [status(200, body=b"not compressed", headers={"Content-Encoding": encoding})]
+    async with server.client(headers={"Accept-Encoding": "gzip, br, zstd"}) as client:
+        with pytest.raises(HttpInDoubtError, match=cause):
+            await client.get("/")
+    assert [request.headers["Accept-Encoding"] for request in server.requests] == ["gzip, deflate"]

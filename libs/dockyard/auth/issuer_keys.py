@@ -1,7 +1,6 @@
 """The signing keys of an OpenID Connect issuer, fetched from its JSON Web Key Set (JWKS, RFC 7517)."""
 
 import asyncio
-import json
 import math
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -13,6 +12,7 @@ from joserfc.jwk import Key, import_key
 
 from dockyard.errors import UnavailableError
 from dockyard.runtime.clock import Clock
+from dockyard.runtime.http_responses import ACCEPTED_ENCODINGS, limit_body, no_cookies
 from dockyard.runtime.settings import AuthSettings
 from dockyard.runtime.single_flight import SingleFlight
 from dockyard.runtime.urls import is_secure_url, proxy_for
@@ -106,13 +106,10 @@ class IssuerKeys:
         return url
 
     async def _get_json(self, url: str) -> Mapping[str, Any]:
-        body = bytearray()
-        async with self._http.stream("GET", url) as response:
-            async for chunk in response.raise_for_status().aiter_bytes():
-                body += chunk
-                if len(body) > DOCUMENT_BYTES_MAX:
-                    raise ValueError(f"{url} is larger than {DOCUMENT_BYTES_MAX} bytes")
-        if isinstance(document := json.loads(body), dict):
+        async with self._http.stream("GET", url, headers={"Accept-Encoding": ACCEPTED_ENCODINGS}) as response:
+            chunks = limit_body(response.raise_for_status().aiter_raw(), response.headers, DOCUMENT_BYTES_MAX)
+            body = b"".join([chunk async for chunk in chunks])
+        if isinstance(document := httpx.Response(200, headers=response.headers, content=body).json(), dict):
             return document
         raise ValueError(f"{url} is not a JSON object")
 
@@ -135,7 +132,7 @@ async def open_issuer_keys(settings: AuthSettings, clock: Clock) -> AsyncIterato
     """Open the keys of a service's issuer, with an HTTP client of their own."""
     issuer, jwks_url = settings.auth_issuer, settings.auth_jwks_url
     transport = httpx.AsyncHTTPTransport(proxy=proxy_for(jwks_url or issuer))
-    async with httpx.AsyncClient(transport=transport, trust_env=False) as http:
+    async with httpx.AsyncClient(transport=transport, trust_env=False, cookies=no_cookies()) as http:
         keys = IssuerKeys(http, issuer, jwks_url, clock)
         try:
             yield keys

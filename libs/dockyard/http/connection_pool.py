@@ -1,21 +1,40 @@
-"""A pool of outgoing HTTP connections, on the `httpx-aiohttp` transport. See ADR 35."""
+"""A pool of outgoing HTTP connections, which sends httpx's requests with aiohttp. See ADR 35."""
 
 import asyncio
+import base64
 import ssl
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, contextmanager
+from dataclasses import dataclass
 from functools import partial
+from types import SimpleNamespace
 
 import aiohttp
 import httpx
-from httpx_aiohttp import AiohttpTransport
+import yarl
 
 from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.http.client_errors import to_http_error
+from dockyard.runtime.http_responses import limit_body
 
 IDLE_TIMEOUT_SECONDS = 30.0
-# The errors of aiohttp that occur before any part of the request is sent.
-NOT_SENT_ERRORS = (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, aiohttp.ConnectionTimeoutError)
+# httpx's own transport reads 100 KiB of response headers. aiohttp can only limit their number and the size of each.
+HEADER_BYTES_MAX = 100 * 1024
+HEADERS_MAX = 256
+CHUNK_BYTES = 16 * 1024
+
+
+@dataclass(slots=True)
+class _Exchange:
+    """The progress of one request."""
+
+    on_sending: Callable[[], None]
+    is_sent: bool = False
+
+
+class _SendError(Exception):
+    """A wrapper that hides a connection error from aiohttp, which would otherwise repeat some requests by itself."""
 
 
 class HttpClientConnectionPool:
@@ -27,87 +46,191 @@ class HttpClientConnectionPool:
     Args:
         peer: The server's name in errors.
         connections_max: The limit on open connections, not counting replaced ones that are still in use.
-        proxy: The URL of the proxy, or None.
+        bytes_max: The limit for a decoded response body.
+        proxy: The proxy, or None.
         verify: The TLS settings.
     """
 
-    def __init__(self, peer: str, connections_max: int, proxy: str | None, verify: ssl.SSLContext) -> None:
+    def __init__(
+        self, peer: str, connections_max: int, bytes_max: int, proxy: httpx.Proxy | None, verify: ssl.SSLContext
+    ) -> None:
         self._peer = peer
-        limits = httpx.Limits(max_connections=connections_max, keepalive_expiry=IDLE_TIMEOUT_SECONDS)
-        self._open = partial(AiohttpTransport, verify, limits=limits, proxy=httpx.Proxy(proxy) if proxy else None)
-        self._current = self._open()
-        self._in_flight: Counter[AiohttpTransport] = Counter()
+        self._bytes_max = bytes_max
+        self._proxy = proxy
+        self._open = partial(_open_session, connections_max, verify)
+        self._current: aiohttp.ClientSession | None = None
+        self._in_flight: Counter[aiohttp.ClientSession] = Counter()
 
     async def send(
-        self, request: httpx.Request, bytes_max: int, is_streamed: Callable[[httpx.Response], bool]
+        self, request: httpx.Request, on_sending: Callable[[], None], is_streamed: Callable[[httpx.Response], bool]
     ) -> httpx.Response:
-        """Send an HTTP request on a pooled connection and receive its response, all within the read timeout.
+        """Send an HTTP request once on a pooled connection and receive its response, all within its timeout.
 
         Args:
-            request: The request to send. Its read timeout limits the whole exchange.
-            bytes_max: The limit for the response body.
+            request: The request to send.
+            on_sending: Called when there is a connection. From then on, the server may process the request.
             is_streamed: Given the status and headers, returns whether the body is left for the caller to read.
 
         Raises:
             UnavailableError: If the request was not sent.
-            InDoubtError: If the request may have been sent and there is no complete response.
+            InDoubtError: If the request may have been sent and there is no complete and usable response.
+            httpx.UnsupportedProtocol: If the URL is invalid.
+            httpx.LocalProtocolError: If the request is invalid in another way.
         """
-        transport = self._current
-        self._in_flight[transport] += 1
+        session = self._current = self._current or self._open()
+        self._in_flight[session] += 1
+        exchange = _Exchange(on_sending)
         async with AsyncExitStack() as cleanup:
-            cleanup.push_async_callback(self._release, transport)
-            try:
-                async with asyncio.timeout(request.extensions.get("timeout", {}).get("read")):
-                    response = await transport.handle_async_request(request)
-                    body = response.stream
-                    assert isinstance(body, httpx.AsyncByteStream)
-                    cleanup.push_async_callback(body.aclose)
+            cleanup.push_async_callback(self._release, session)
+            with self._translate_errors(session, exchange):
+                async with asyncio.timeout(get_attempt_seconds(request)):
+                    reply = await cleanup.enter_async_context(await _send(session, request, self._proxy, exchange))
+                    response = _to_response(reply, request)
+                    body = limit_body(reply.content.iter_chunked(CHUNK_BYTES), response.headers, self._bytes_max)
                     if is_streamed(response):
-                        response.stream = _StreamedResponseBody(body, cleanup.pop_all())
+                        errors = partial(self._translate_errors, session, exchange)
+                        response.stream = _StreamedResponseBody(body, errors, cleanup.pop_all())
                     else:
-                        response.stream = httpx.ByteStream(await _read(body, bytes_max))
+                        response.stream = httpx.ByteStream(b"".join([chunk async for chunk in body]))
                     return response
-            except httpx.UnsupportedProtocol:
-                raise
-            except (httpx.TransportError, aiohttp.ClientError, OSError, UnicodeError) as error:
-                # httpx-aiohttp also raises `ConnectError` for a disconnect after sending, so check the cause.
-                if isinstance(error.__cause__, NOT_SENT_ERRORS):
-                    raise UnavailableError(f"cannot connect to {self._peer}", code="peer-unreachable") from error
-                if transport is self._current:
-                    self._current = self._open()
-                raise InDoubtError(f"the response from {self._peer} was lost or timed out") from error
 
     async def aclose(self) -> None:
         """Close all HTTP connections of the pool, including those in use."""
-        for transport in {self._current, *self._in_flight}:
-            await transport.aclose()
+        for session in filter(None, {self._current, *self._in_flight}):
+            await session.close()
 
-    async def _release(self, transport: AiohttpTransport) -> None:
-        self._in_flight[transport] -= 1
-        if not self._in_flight[transport]:
-            del self._in_flight[transport]
-            if transport is not self._current:
-                await transport.aclose()
+    @contextmanager
+    def _translate_errors(self, session: aiohttp.ClientSession, exchange: _Exchange) -> Iterator[None]:
+        try:
+            yield
+        except httpx.DecodingError as error:
+            message = f"the response from {self._peer} cannot be used: {error}"
+            raise InDoubtError(message, code="unusable-response") from error
+        except (aiohttp.InvalidURL, aiohttp.NonHttpUrlClientError) as error:
+            raise httpx.UnsupportedProtocol(f"a request to {self._peer} needs a valid http or https URL") from error
+        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError, _SendError) as error:
+            cause = error.__cause__ if isinstance(error, _SendError) else error
+            if not exchange.is_sent:
+                message = f"cannot connect to {self._peer}: {_describe(cause)}"
+                raise UnavailableError(message, code="peer-unreachable") from cause
+            if session is self._current:
+                self._current = None
+            raise InDoubtError(f"no complete response from {self._peer}: {_describe(cause)}") from cause
+        except ValueError as error:
+            raise httpx.LocalProtocolError(f"the request to {self._peer} has an invalid method or header") from error
+
+    async def _release(self, session: aiohttp.ClientSession) -> None:
+        self._in_flight[session] -= 1
+        if not self._in_flight[session]:
+            del self._in_flight[session]
+            if session is not self._current:
+                await session.close()
 
 
+@dataclass
 class _StreamedResponseBody(httpx.AsyncByteStream):
     """A streamed HTTP response body that releases its connection when it is closed."""
 
-    def __init__(self, body: httpx.AsyncByteStream, cleanup: AsyncExitStack) -> None:
-        self._body = body
-        self._cleanup = cleanup
+    chunks: AsyncIterator[bytes]
+    translate_errors: Callable[[], AbstractContextManager[None]]
+    cleanup: AsyncExitStack
 
-    def __aiter__(self) -> AsyncIterator[bytes]:
-        return aiter(self._body)
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        try:
+            with self.translate_errors():
+                async for chunk in self.chunks:
+                    yield chunk
+        except InDoubtError as error:
+            raise to_http_error(error, is_in_doubt=True) from error
 
     async def aclose(self) -> None:
-        await self._cleanup.aclose()
+        await self.cleanup.aclose()
 
 
-async def _read(stream: httpx.AsyncByteStream, bytes_max: int) -> bytes:
-    body = bytearray()
-    async for chunk in stream:
-        body += chunk
-        if len(body) > bytes_max:
-            raise InDoubtError(f"the response is larger than {bytes_max} bytes")
-    return bytes(body)
+def _open_session(connections_max: int, verify: ssl.SSLContext) -> aiohttp.ClientSession:
+    """Open a session that leaves cookies, default headers and decoding to httpx, and retries to the call policy."""
+    tracing = aiohttp.TraceConfig()
+    tracing.on_request_headers_sent.append(_record_sending)
+    return aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(limit=connections_max, keepalive_timeout=IDLE_TIMEOUT_SECONDS, ssl=verify),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
+        auto_decompress=False,
+        max_line_size=HEADER_BYTES_MAX,
+        max_field_size=HEADER_BYTES_MAX,
+        max_headers=HEADERS_MAX,
+        middlewares=[_send_once],
+        trace_configs=[tracing],
+    )
+
+
+async def _record_sending(_session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
+    context.trace_request_ctx.is_sent = True
+    context.trace_request_ctx.on_sending()
+
+
+async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    try:
+        return await send(request)
+    except aiohttp.ClientConnectionError as error:
+        raise _SendError from error
+
+
+async def _send(
+    session: aiohttp.ClientSession, request: httpx.Request, proxy: httpx.Proxy | None, exchange: _Exchange
+) -> aiohttp.ClientResponse:
+    timeouts, encoding = request.extensions.get("timeout", {}), request.headers.encoding
+    headers = [
+        (name.decode(encoding), value.decode(encoding))
+        for name, value in request.headers.raw
+        if name.lower() != b"transfer-encoding"  # aiohttp adds it to a body of unknown length.
+    ]
+    proxy_headers = proxy.headers.multi_items() if proxy else []
+    if proxy and proxy.raw_auth:
+        proxy_headers.append(("Proxy-Authorization", f"Basic {base64.b64encode(b':'.join(proxy.raw_auth)).decode()}"))
+    is_tunnelled = request.url.scheme == "https"
+    return await session.request(
+        request.method,
+        yarl.URL(str(request.url), encoded=True).with_user(None),  # httpx has put the user into a header.
+        headers=headers if is_tunnelled else headers + proxy_headers,
+        data=(await request.aread() or None) if isinstance(request.stream, httpx.ByteStream) else request.stream,
+        allow_redirects=False,
+        timeout=aiohttp.ClientTimeout(connect=timeouts.get("connect"), sock_read=timeouts.get("read")),
+        server_hostname=request.extensions.get("sni_hostname"),
+        proxy=str(proxy.url) if proxy else None,
+        proxy_headers=proxy_headers,
+        trace_request_ctx=exchange,
+    )
+
+
+def _to_response(reply: aiohttp.ClientResponse, request: httpx.Request) -> httpx.Response:
+    extensions = {
+        "http_version": b"HTTP/1.0" if reply.version == aiohttp.HttpVersion10 else b"HTTP/1.1",
+        "reason_phrase": (reply.reason or "").encode(errors="surrogateescape"),
+    }
+    return httpx.Response(
+        reply.status, headers=reply.raw_headers, stream=httpx.ByteStream(b""), request=request, extensions=extensions
+    )
+
+
+def get_attempt_seconds(request: httpx.Request) -> float | None:
+    """Return the limit for a whole attempt: the read timeout, or the write timeout of an upload if that is longer."""
+    timeouts = request.extensions.get("timeout", {})
+    has_body = request.headers.get("Content-Length", "0") != "0" or "Transfer-Encoding" in request.headers
+    limits = [timeouts.get("read"), timeouts.get("write") if has_body else 0]
+    return None if None in limits else max(limits)
+
+
+def _describe(error: BaseException | None) -> str:
+    """Describe the cause of a failed request. aiohttp's own text may quote the URL or the response's headers."""
+    match error:
+        case TimeoutError():
+            return "timed out"
+        case aiohttp.ClientHttpProxyError():
+            return f"the proxy responded with {error.status}"
+        case aiohttp.ClientResponseError() | aiohttp.http.HttpProcessingError():
+            return f"its HTTP is invalid or over a limit ({error.message.partition(':')[0]})"
+        case aiohttp.ServerDisconnectedError() | aiohttp.ClientPayloadError():
+            return "the connection closed before the end of the response"
+    cause = error.__cause__ if error and error.__cause__ else error
+    return f"{type(cause).__name__}: {cause}" if isinstance(cause, OSError) else type(cause).__name__

@@ -225,6 +225,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "peer-unreachable": ProblemType("A required service cannot be reached.", RETRY),
     "saga-ownership-lost": ProblemType("Another replica has taken over the transaction.", RELOAD_STATE),
     "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
+    "unusable-response": ProblemType("A service's response is too large or cannot be decoded.", CHECK_OUTCOME),
     "invalid-result": ProblemType("A participant's result does not match the action's contract.", CHECK_OUTCOME),
     "handler-timeout": ProblemType("The handler did not finish in time, and was rolled back.", RETRY),
     "request-failed": ProblemType("The request, condition or item function of a saga's step failed.", DO_NOT_RETRY),

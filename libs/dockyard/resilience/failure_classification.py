@@ -7,6 +7,9 @@ import httpx
 from dockyard.errors import InDoubtError, OverloadedError, PendingError, UnavailableError
 from dockyard.runtime.clock import SystemClock
 
+EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
+"""The name of a response extension that is True if the server may have processed an earlier attempt of the request."""
+
 # Statuses by which a server says that it did not process the request. Every other 5xx leaves the outcome in doubt.
 NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: OverloadedError, 503: UnavailableError}
 
@@ -37,6 +40,8 @@ def response_failure(response: httpx.Response) -> UnavailableError | InDoubtErro
     error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
     if error_type is None:
         return None
+    if response.extensions.get(EARLIER_ATTEMPT_IN_DOUBT):
+        error_type = InDoubtError
     return error_type(
         f"the server responded with {response.status_code}", retry_after_seconds=retry_after_seconds(response)
     )

@@ -8,34 +8,48 @@ Example:
     ```
 """
 
+import asyncio
 import ssl
+from contextvars import ContextVar
+from dataclasses import dataclass
+from http.cookiejar import CookieJar
+from pathlib import Path
 from typing import Any
 
 import httpx
 from opentelemetry import baggage, propagate
 
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.http.connection_pool import HttpClientConnectionPool
+from dockyard.http.client_errors import to_http_error
+from dockyard.http.connection_pool import HttpClientConnectionPool, get_attempt_seconds
 from dockyard.resilience.call_policy import CallPolicy
-from dockyard.resilience.failure_classification import as_failure, response_failure
+from dockyard.resilience.failure_classification import EARLIER_ATTEMPT_IN_DOUBT, response_failure
+from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
+from dockyard.runtime.http_responses import ACCEPTED_ENCODINGS, UNSUPPORTED_ENCODINGS
 from dockyard.runtime.urls import proxy_for
 
 BREAKER_KEY = "dockyard.breaker_key"
 """The name of a request extension. Failing requests with the same value count once towards opening the breaker."""
-EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
-"""The name of a response extension that is True if the server may have processed an earlier attempt of the request."""
-_STREAM = "dockyard.stream"
 
-IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})  # RFC 9110 §9.2.2
+SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})  # RFC 9110 §9.2.1
+IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}  # RFC 9110 §9.2.2
+# A server may send these redirects after it has processed the request, unlike 307 and 308.
+PROCESSED_REDIRECT_STATUSES = frozenset({301, 302, 303})
+DEADLINE_SECONDS = 10.0
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
-class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
-    """An error raised when an HTTP request failed without a response and the server did not process it."""
+@dataclass(slots=True)
+class _Call:
+    """The state that the attempts, redirects and authentication requests of one `send` share."""
 
+    cookies: httpx.Cookies
+    is_streamed: bool
+    seconds_left: float
+    is_in_doubt: bool = False
 
-class HttpInDoubtError(InDoubtError, httpx.TransportError):
-    """An error raised when an HTTP request got no complete response and the server may have processed it."""
+    def mark_in_doubt(self) -> None:
+        self.is_in_doubt = True
 
 
 class ResilientHttpClient(httpx.AsyncClient):
@@ -49,105 +63,143 @@ class ResilientHttpClient(httpx.AsyncClient):
     `HttpInDoubtError`; both are an `httpx.TransportError`.
 
     httpx's read timeout limits each attempt as a whole. With `stream()`, the policy covers a successful response only
-    up to its headers. Requests carry the trace context but no baggage, which may contain personal data.
+    up to its headers. Requests carry the trace context but no baggage, which may contain personal data. A response's
+    cookies last only for the redirects of its call, unless `cookies` is a `CookieJar`.
 
     Args:
         base_url: The dependency's URL. It also selects the proxy from `http_proxy`, `https_proxy` and `no_proxy`.
         policy: The circuit breaker, bulkhead and retry budget.
         attempts_max: The number of attempts per request, including the first.
-        deadline_seconds: The limit for all attempts together. The current request's deadline applies if it is earlier.
-        response_bytes_max: The limit for a response body, before decompression. It does not apply to `stream()`.
-        verify: The TLS settings. Defaults to the system's certificate authorities.
-        **options: Passed to `httpx.AsyncClient`, for example `timeout`, `headers` and `auth`.
+        deadline_seconds: The limit for all attempts and redirects together. Defaults to 10, or to the limit of one
+            attempt if that is longer. The current request's deadline applies if it is earlier.
+        response_bytes_max: The limit for a decoded response body, streamed or not.
+        **options: Those of `httpx.AsyncClient`. `verify` defaults to the system's certificate authorities.
+
+    Raises:
+        ValueError: If an option is not supported.
     """
 
     def __init__(
         self,
         base_url: str,
         policy: CallPolicy,
+        /,
         *,
         attempts_max: int = 4,
-        deadline_seconds: float = 10.0,
+        deadline_seconds: float | None = None,
         response_bytes_max: int = RESPONSE_BYTES_MAX,
-        verify: ssl.SSLContext | None = None,
         **options: Any,
     ) -> None:
-        verify = verify or ssl.create_default_context()
-        pool = HttpClientConnectionPool(policy.peer, policy.calls_max, proxy_for(base_url), verify)
-        transport = _CallPolicyHttpTransport(pool, policy, attempts_max, deadline_seconds, response_bytes_max)
+        check_http_options(policy.peer, options)
+        options = {name: value for name, value in options.items() if name not in REFUSED_OPTIONS}
+        trust_env = options.get("trust_env", True)
+        proxy = parse_proxy(policy.peer, options.pop("proxy", None) or (proxy_for(base_url) if trust_env else None))
+        verify = _create_ssl_context(options.pop("verify", True), options.pop("cert", None), trust_env=trust_env)
+        pool = HttpClientConnectionPool(policy.peer, policy.calls_max, response_bytes_max, proxy, verify)
+        self._call = ContextVar[_Call]("http_call")
+        self._deadline_seconds = deadline_seconds
+        self._keeps_cookies = isinstance(options.get("cookies"), CookieJar)
+        transport = _CallPolicyHttpTransport(pool, policy, attempts_max, self._call)
         super().__init__(base_url=base_url, transport=transport, **options)
+        self.cookies = options.get("cookies")
+
+    @property
+    def cookies(self) -> httpx.Cookies:
+        """The cookies of every request. During a call this is its own copy, to which httpx adds the responses'."""
+        call = self._call.get(None)
+        return call.cookies if call else self._shared_cookies
+
+    @cookies.setter
+    def cookies(self, cookies: Any) -> None:
+        self._shared_cookies = httpx.Cookies(cookies)
 
     async def send(self, request: httpx.Request, *, stream: bool = False, **options: Any) -> httpx.Response:
         """Send an HTTP request under the call policy, with its retries, circuit breaker and bulkhead."""
-        request.extensions[_STREAM] = stream  # httpx does not pass `stream` to the transport.
-        return await super().send(request, stream=stream, **options)
+        request.extensions.setdefault("timeout", self.timeout.as_dict())
+        seconds = self._deadline_seconds or max(DEADLINE_SECONDS, get_attempt_seconds(request) or 0)
+        cookies = self._shared_cookies if self._keeps_cookies else httpx.Cookies(self._shared_cookies)
+        token = self._call.set(_Call(cookies, stream, seconds))
+        try:
+            return await super().send(request, stream=stream, **options)
+        finally:
+            self._call.reset(token)
 
 
 class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
     def __init__(
-        self,
-        pool: HttpClientConnectionPool,
-        policy: CallPolicy,
-        attempts_max: int,
-        deadline_seconds: float,
-        bytes_max: int,
+        self, pool: HttpClientConnectionPool, policy: CallPolicy, attempts_max: int, call: ContextVar[_Call]
     ) -> None:
         self._pool = pool
         self._policy = policy
         self._attempts_max = attempts_max
-        self._deadline_seconds = deadline_seconds
-        self._bytes_max = bytes_max
+        self._call = call
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        propagate.inject(request.headers, baggage.clear())
+        _prepare(request)
+        call, loop = self._call.get(), asyncio.get_running_loop()
+        started_at = loop.time()
         try:
-            return await self._send_with_retries(request)
+            return await self._send_with_retries(request, call)
         except (UnavailableError, InDoubtError) as error:
-            error_type = HttpInDoubtError if isinstance(error, InDoubtError) else HttpNotDeliveredError
-            raise error_type(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
+            raise to_http_error(error, is_in_doubt=call.is_in_doubt) from error
+        finally:
+            call.seconds_left -= loop.time() - started_at
 
     async def aclose(self) -> None:
         await self._pool.aclose()
 
-    async def _send_with_retries(self, request: httpx.Request) -> httpx.Response:
-        in_doubt = False
+    async def _send_with_retries(self, request: httpx.Request, call: _Call) -> httpx.Response:
         response: httpx.Response | None = None
+        was_in_doubt = False
+
+        def is_streamed(partial: httpx.Response) -> bool:
+            # A failed response is read in full, to release its connection.
+            return call.is_streamed and response_failure(partial) is None
 
         async def attempt() -> httpx.Response:
-            nonlocal in_doubt, response
-            response = None
-            try:
-                response = await self._pool.send(
-                    request, self._bytes_max, lambda partial: _is_streamed(request, partial)
-                )
-                response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = in_doubt
-                return response.raise_for_status() if response_failure(response) else response
-            except (InDoubtError, httpx.HTTPStatusError) as error:
-                in_doubt |= isinstance(as_failure(error), InDoubtError)
-                raise
+            nonlocal response, was_in_doubt
+            response, was_in_doubt = None, call.is_in_doubt
+            response = await self._pool.send(request, call.mark_in_doubt, is_streamed)
+            failure = response_failure(response)
+            is_processed = response.status_code in PROCESSED_REDIRECT_STATUSES and request.method not in SAFE_METHODS
+            call.is_in_doubt = was_in_doubt or is_processed or isinstance(failure, InDoubtError)
+            return response.raise_for_status() if failure else response
 
         try:
-            return await self._policy.call(
+            response = await self._policy.call(
                 attempt,
                 idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
-                attempts_max=self._attempts_max if _has_body_in_memory(request) else 1,
-                timeout_seconds=self._deadline_seconds,
+                attempts_max=self._attempts_max if isinstance(request.stream, httpx.ByteStream) else 1,
+                timeout_seconds=call.seconds_left,
                 breaker_key=request.extensions.get(BREAKER_KEY),
             )
         except (httpx.HTTPStatusError, UnavailableError, InDoubtError):
             # Return the last attempt's response even if the policy rejected the retry after it.
             if response is None:
                 raise
-            return response
+        response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = was_in_doubt
+        return response
 
 
-def _is_streamed(request: httpx.Request, response: httpx.Response) -> bool:
-    """Return whether to stream a response body. A failed response is read in full, to release its connection."""
-    return bool(request.extensions.get(_STREAM)) and response_failure(response) is None
+def _prepare(request: httpx.Request) -> None:
+    """Add the trace context to a request, and make it ask only for encodings whose size can be limited."""
+    if unsupported := request.extensions.keys() & {"target", "trace"}:
+        raise httpx.LocalProtocolError(f"remove the request extension `{min(unsupported)}`, which only httpcore has")
+    propagate.inject(request.headers, baggage.clear())
+    if any(name in request.headers.get("Accept-Encoding", "") for name in UNSUPPORTED_ENCODINGS):
+        request.headers["Accept-Encoding"] = ACCEPTED_ENCODINGS
 
 
-def _has_body_in_memory(request: httpx.Request) -> bool:
-    try:
-        return request.content is not None
-    except httpx.RequestNotRead:
-        return False
+def _create_ssl_context(
+    verify: ssl.SSLContext | Path | str | bool | None, cert: Any, *, trust_env: bool
+) -> ssl.SSLContext:
+    if isinstance(verify, str | Path):
+        cafile, capath = (None, verify) if Path(verify).is_dir() else (verify, None)
+        context = ssl.create_default_context(cafile=cafile, capath=capath)
+    elif verify is None or (verify is True and trust_env):
+        context = ssl.create_default_context()
+    else:
+        context = httpx.create_ssl_context(verify, trust_env=trust_env)
+    if cert:
+        context.load_cert_chain(*(cert if isinstance(cert, tuple | list) else [cert]))
+    return context

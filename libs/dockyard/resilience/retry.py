@@ -81,7 +81,7 @@ async def call_with_retries(
     Args:
         work: Makes one attempt.
         idempotent: If true, every failure of `as_failure` is retried. Otherwise only `UnavailableError` is. An open
-            circuit breaker is never retried.
+            circuit breaker and an unusable response are never retried.
         attempts_max: The number of attempts, including the first.
         timeout_seconds: The time limit for all attempts and delays together.
         budget: The budget that pays for the retries.
@@ -140,7 +140,8 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
 
 def _is_retryable(error: BaseException, idempotent: bool) -> bool:
     failure = as_failure(error)
-    if failure is None or failure.code == "breaker-open":  # An open breaker must fail fast.
+    # An open breaker must fail fast, and an unusable response would only be repeated.
+    if failure is None or failure.code in ("breaker-open", "unusable-response"):
         return False
     return idempotent or isinstance(error, UnavailableError)
 

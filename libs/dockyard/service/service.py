@@ -65,6 +65,7 @@ from dockyard.resilience.admission_http import (
     use_quota,
 )
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.resilience.http_options import check_http_options
 from dockyard.runtime.background_tasks import BackgroundTask
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.failpoints import declare_failpoints
@@ -753,12 +754,19 @@ class Service(Generic[S]):
         breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have processed an earlier
         attempt. Both names are in `dockyard.resilience`.
 
+        All users share the client, so it keeps no cookies between calls, unless `cookies` is a `CookieJar`.
+
         Args:
             peer: The name under which the settings' `peers` hold the base URL.
             **options: Those of `httpx.AsyncClient`, such as `timeout`, which limits each attempt as a whole. Also
-                `attempts_max` (default 4), `deadline_seconds` for all attempts (10), `response_bytes_max` (16 MiB),
-                `calls_max` for concurrent calls (128), and a `dockyard.resilience.BreakerConfig` as `breaker`.
+                `attempts_max` (default 4), `deadline_seconds` for all attempts and redirects (10, or `timeout` if that
+                is longer), `response_bytes_max` for a decoded body, streamed or not (16 MiB), `calls_max` for
+                concurrent calls (128), and a `dockyard.resilience.BreakerConfig` as `breaker`.
+
+        Raises:
+            ValueError: For `base_url`, `http2`, `limits`, `mounts`, `transport`, a SOCKS proxy or an unknown option.
         """
+        check_http_options(peer, options)
         return self.resource(lambda context: context.http_client(peer, **options))
 
     def grpc_client(self, peer: str) -> Resource[GrpcServiceClient]:

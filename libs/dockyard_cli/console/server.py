@@ -13,6 +13,7 @@ from dockyard.auth.tokens import open_verifier, require_issuer
 from dockyard.errors import StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.runtime.http_responses import no_cookies
 from dockyard.runtime.sockets import bind_http
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.api_client import find_platform
@@ -67,7 +68,7 @@ async def open_console(system: System, home: Path, settings: ConsoleSettings, jo
     faults: dict[str, str] = {}
     replicas = _create_finder(system, platform, settings, faults, clock)
     async with (
-        httpx.AsyncClient(trust_env=False, verify=tls_verify("https:")) as http,
+        httpx.AsyncClient(trust_env=False, verify=tls_verify("https:"), cookies=no_cookies()) as http,
         open_verifier(settings, clock, lambda task: jobs.start("issuer keys", task)) as verifier,
     ):
         jobs.start("first look-ups", replicas.find)

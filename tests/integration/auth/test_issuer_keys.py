@@ -1,10 +1,12 @@
 """Tests of key rotation, of the cooldown between fetches, and of an issuer that is down or misconfigured."""
 
 import asyncio
+import gzip
 
 import pytest
+from fastapi import Request, Response
 
-from dockyard.auth.issuer_keys import REFRESH_INTERVAL_SECONDS
+from dockyard.auth.issuer_keys import DOCUMENT_BYTES_MAX, REFRESH_INTERVAL_SECONDS
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, call, new_key, trusting
 from tests.running_service import RunningService
@@ -107,3 +109,25 @@ async def test_untrustworthy_discovery_document_is_not_followed(
 
     assert await call(quay, issuer.sign()) == ISSUER_DOWN
     assert "discovery document" in vars(caplog.records[0])["error"]
+
+
+async def test_a_fetch_sends_no_cookie_and_limits_the_decoded_size(
+    database_url: str, clock: ManualClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    issuer, cookies = Issuer(clock), []
+    bomb = gzip.compress(gzip.compress(bytes(50 * DOCUMENT_BYTES_MAX)))
+
+    @issuer.app.get("/.well-known/openid-configuration")
+    async def describe(response: Response) -> dict[str, str]:
+        response.set_cookie("session", "ada")
+        return issuer.discovery
+
+    @issuer.app.get("/keys")
+    async def list_keys(request: Request) -> Response:
+        cookies.append(request.cookies)
+        return Response(bomb, headers={"Content-Encoding": "gzip, gzip"})
+
+    async with issuer.serving(), trusting(issuer.url, database_url, clock=clock) as quay:
+        assert await call(quay, issuer.sign()) == ISSUER_DOWN
+    assert cookies == [{}]
+    assert "decoded body is larger" in vars(caplog.records[0])["error"]

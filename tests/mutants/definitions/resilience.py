@@ -71,15 +71,15 @@ MUTANTS = (
     Mutant(
         "stale HTTP connections stay in the pool",
         "libs/dockyard/http/connection_pool.py",
-        "if transport is self._current:",
+        "if session is self._current:",
         "if False:",
         ("tests/integration/test_http_client.py::test_one_stale_connection_replaces_all_idle_ones",),
     ),
     Mutant(
         "a disconnect after the request counts as not sent",
         "libs/dockyard/http/connection_pool.py",
-        "isinstance(error.__cause__, NOT_SENT_ERRORS)",
-        "isinstance(error, httpx.ConnectError)",
+        "if not exchange.is_sent:",
+        "if True:",
         ("tests/integration/test_http_client.py::test_a_lost_response_is_in_doubt_and_not_retried_without_a_key",),
     ),
     Mutant(
