@@ -459,3 +459,16 @@ async def test_a_body_that_cannot_be_decoded_is_named(server: ScriptedHttpServer
         with pytest.raises(HttpInDoubtError, match=cause):
             await client.get("/")
     assert [request.headers["Accept-Encoding"] for request in server.requests] == ["gzip, deflate"]
+
+
+async def test_a_stream_with_a_malformed_chunk_does_not_hang(server: ScriptedHttpServer) -> None:
+    async def begin(request: web.BaseRequest) -> web.StreamResponse:
+        await web.StreamResponse().prepare(request)
+        return await hang(request)
+
+    server.script = [begin]
+    timeout = httpx.Timeout(WAIT_TIMEOUT_SECONDS, read=0.5)
+    async with server.client(timeout=timeout) as client, client.stream("GET", "/") as response:
+        server.connections[-1].write(b"not a chunk\r\n")
+        with pytest.raises(HttpInDoubtError):
+            await asyncio.wait_for(response.aread(), WAIT_TIMEOUT_SECONDS)

@@ -89,7 +89,8 @@ class HttpClientConnectionPool:
                     body = limit_body(reply.content.iter_chunked(CHUNK_BYTES), response.headers, self._bytes_max)
                     if is_streamed(response):
                         errors = partial(self._translate_errors, session, exchange)
-                        response.stream = _StreamedResponseBody(body, errors, cleanup.pop_all())
+                        read_seconds = request.extensions.get("timeout", {}).get("read")
+                        response.stream = _StreamedResponseBody(body, read_seconds, errors, cleanup.pop_all())
                     else:
                         response.stream = httpx.ByteStream(b"".join([chunk async for chunk in body]))
                     return response
@@ -132,19 +133,25 @@ class _StreamedResponseBody(httpx.AsyncByteStream):
     """A streamed HTTP response body that releases its connection when it is closed."""
 
     chunks: AsyncIterator[bytes]
+    read_seconds: float | None
     translate_errors: Callable[[], AbstractContextManager[None]]
     cleanup: AsyncExitStack
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         try:
             with self.translate_errors():
-                async for chunk in self.chunks:
+                while chunk := await self._read():
                     yield chunk
         except InDoubtError as error:
             raise to_http_error(error, is_in_doubt=True) from error
 
     async def aclose(self) -> None:
         await self.cleanup.aclose()
+
+    async def _read(self) -> bytes:
+        # After a malformed chunk, aiohttp neither raises an error nor applies its own read timeout.
+        async with asyncio.timeout(self.read_seconds):
+            return await anext(self.chunks, b"")
 
 
 def _open_session(connections_max: int, verify: ssl.SSLContext) -> aiohttp.ClientSession:
