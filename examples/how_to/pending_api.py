@@ -3,6 +3,7 @@
 from datetime import timedelta
 from typing import Literal
 
+import httpx
 from fastapi import Security
 from pydantic import BaseModel
 
@@ -14,7 +15,7 @@ class PermitRequest(BaseModel):
 
 
 class Permit(BaseModel):
-    reference: str
+    id: str
     status: Literal["in-review", "granted", "refused", "withdrawn"]
 
 
@@ -30,12 +31,20 @@ ministry = service.http_client("ministry")
 
 @service.external_action(APPLY_FOR_PERMIT)
 async def apply(call: ExternalCall, request: PermitRequest) -> Permit:
-    # Creates the application if it is new, and returns its current state.
     body = {"passport": request.passport, "reference": call.transaction_id}
-    response = await ministry().put(f"/permits/{call.action_key}", json=body)
+    response = await ministry().post("/permits", json=body, headers={"Idempotency-Key": call.idempotency_key})
+    return read_decision(response)
+
+
+@apply.poll
+async def check(call: ExternalCall, request: PermitRequest) -> Permit:
+    return read_decision(await ministry().get(f"/permits/{call.reference}"))
+
+
+def read_decision(response: httpx.Response) -> Permit:
     permit = Permit.model_validate(response.raise_for_status().json())
     if permit.status == "in-review":
-        raise PendingError("the ministry reviews the application", timeout=timedelta(days=14))
+        raise PendingError("the ministry reviews the application", timeout=timedelta(days=14), reference=permit.id)
     if permit.status != "granted":
         raise RejectedError(f"the application was {permit.status}", code="no-permit")
     return permit
@@ -43,12 +52,12 @@ async def apply(call: ExternalCall, request: PermitRequest) -> Permit:
 
 @apply.cancel_pending
 async def withdraw(call: ExternalCall, request: PermitRequest) -> None:
-    (await ministry().put(f"/permits/{call.action_key}/withdrawal")).raise_for_status()
+    (await ministry().put(f"/permits/{call.reference}/withdrawal")).raise_for_status()
 
 
 @apply.compensate
 async def surrender(call: ExternalCall, permit: Permit) -> None:
-    (await ministry().put(f"/permits/{call.action_key}/surrender")).raise_for_status()
+    (await ministry().put(f"/permits/{permit.id}/surrender")).raise_for_status()
 
 
 @service.app.post("/notifications", status_code=204, dependencies=[Security(authenticate, scopes=["ministry"])])

@@ -248,8 +248,10 @@ class PendingError(InDoubtError):
         message: What the action waits for, such as "the consulate reviews the application".
         timeout: How long the action may stay pending. It counts from the first such answer, and later ones do not
             extend it. A caller receives the time that remains, which is zero after the timeout.
-        **kwargs: `details` reach the saga, such as the address of a page for the user. `retry_after_seconds` is the
-            interval at which the participant polls the outside system.
+        reference: The outside system's id of the request. The first answer must have one if the action is polled. It is
+            stored until the action has a result, and `poll` and `cancel_pending` get it as `call.reference`.
+        **kwargs: `details` reach the saga, such as the address of a page for the user. A poll need not repeat those of
+            the first answer. `retry_after_seconds` is the interval at which the participant polls the outside system.
 
     Raises:
         ValueError: If the timeout is negative or over ten years.
@@ -257,12 +259,13 @@ class PendingError(InDoubtError):
 
     default_code = "pending"
 
-    def __init__(self, message: str, *, timeout: timedelta, **kwargs: Any) -> None:
+    def __init__(self, message: str, *, timeout: timedelta, reference: str = "", **kwargs: Any) -> None:
         check_timedelta("timeout", timeout)
         if not timedelta(0) <= timeout <= WAIT_MAX:
             raise ValueError(f"the timeout of a pending action must be 0 to {WAIT_MAX.days} days, not {timeout}")
         super().__init__(message, **kwargs)
         self.timeout = timeout
+        self.reference = reference
 
 
 class StartupError(Exception):

@@ -132,7 +132,7 @@ async def _load_erasure(erasure_id: str) -> ErasureOut:
         return ErasureOut.model_validate(vars(erasure) | progress)
 
 
-@service.external_action(AWAIT_ORDERS, concurrent_attempts=True)
+@service.external_action(AWAIT_ORDERS, concurrent_attempts=True, key_lifetime=None)
 async def await_open_orders(call: ExternalCall, request: ErasureInput) -> EndedOrders:
     """Return the ids of the customer's orders once all of them are shipped, rejected or cancelled."""
     await order_view.catch_up()

@@ -5,6 +5,7 @@ keep the payment's status and the ledger in step with it.
 """
 
 import json
+import math
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -88,9 +89,18 @@ async def refund(call: ExternalCall, charged: Charged) -> None:
         await provider().refund(charged)
 
 
+@charge.poll
+async def check_confirmation(call: ExternalCall, request: ChargeCard) -> Charged:
+    charged = _describe_charge(call, request)
+    with _provider_span("poll", call):
+        if not await provider().is_confirmed(charged):
+            raise _awaiting_confirmation(call.reference)
+    return charged
+
+
 @charge.cancel_pending
 async def cancel_unconfirmed(call: ExternalCall, request: ChargeCard) -> None:
-    """Cancel the charge. The framework then runs `charge` again, and `refund` if the customer was faster."""
+    """Cancel the charge. The framework then polls, and runs `refund` if the customer was faster."""
     with _provider_span("cancel", call):
         await provider().cancel(_describe_charge(call, request))
 
@@ -103,13 +113,18 @@ async def _request_charge(call: ExternalCall, request: ChargeCard, *, capture: b
             charged, token, capture=capture, may_ask_customer=may_ask_customer, is_retry=call.is_retry
         )
     except ConfirmationRequiredError as required:
-        raise PendingError(
-            "the customer's confirmation of the payment",
-            timeout=timedelta(seconds=min(service.settings.confirmation_timeout_seconds, required.within_seconds)),
-            details={CONFIRMATION_URL: required.url},
-            retry_after_seconds=service.settings.confirmation_poll_seconds,
-        ) from None
+        raise _awaiting_confirmation(required.charge_id, required.within_seconds, required.url) from None
     return charged
+
+
+def _awaiting_confirmation(charge_id: str, within_seconds: float = math.inf, url: str = "") -> PendingError:
+    return PendingError(
+        "the customer's confirmation of the payment",
+        timeout=timedelta(seconds=min(service.settings.confirmation_timeout_seconds, within_seconds)),
+        reference=charge_id,
+        details={CONFIRMATION_URL: url} if url else {},
+        retry_after_seconds=service.settings.confirmation_poll_seconds,
+    )
 
 
 async def charge_directly(request: ChargeCard, *, transaction_id: str | None, key: str | None = None) -> Charged:
@@ -123,7 +138,9 @@ async def charge_directly(request: ChargeCard, *, transaction_id: str | None, ke
 
 def _describe_charge(call: ExternalCall, request: ChargeCard) -> Charged:
     payment_id = derive_payment_id(call.transaction_id, call.step)
-    return Charged(payment_id=payment_id, amount=request.amount, account_id=request.account_id)
+    return Charged(
+        payment_id=payment_id, amount=request.amount, account_id=request.account_id, provider_reference=call.reference
+    )
 
 
 def _decrypt_card(call: ExternalCall, card: str) -> str:

@@ -69,8 +69,9 @@ DEFAULT_RETRY_AFTER_SECONDS = 0.2
 class ConfirmationRequiredError(Exception):
     """The answer to a charge that the customer has yet to confirm, on the page at `url` and `within_seconds`."""
 
-    def __init__(self, url: str, within_seconds: float) -> None:
+    def __init__(self, charge_id: str, url: str, within_seconds: float) -> None:
         super().__init__("the customer must confirm the charge")
+        self.charge_id = charge_id
         self.url = url
         self.within_seconds = within_seconds
 
@@ -164,7 +165,7 @@ class PaymentProvider:
         Set `is_retry` if an earlier call may have charged the card. Only a decline is then a final rejection.
 
         Raises:
-            ConfirmationRequiredError: If `may_ask_customer` is set, for as long as the customer has not decided.
+            ConfirmationRequiredError: If `may_ask_customer` is set and the customer is asked. Use `is_confirmed` then.
         """
         amount = payment.amount
         body = _ChargeRequest(amount.minor_units, amount.currency, token, payment.payment_id, capture, may_ask_customer)
@@ -172,10 +173,9 @@ class PaymentProvider:
         if _is_approved(reply):
             return reply.body.charge_id
         if may_ask_customer and _asks_customer(reply):
-            # The provider repeats its first response, so only a read shows what has happened since.
-            if is_retry and await self._is_confirmed(payment, reply.body.charge_id):
-                return reply.body.charge_id
-            raise ConfirmationRequiredError(reply.body.confirmation_url, reply.body.confirm_within_seconds)
+            raise ConfirmationRequiredError(
+                reply.body.charge_id, reply.body.confirmation_url, reply.body.confirm_within_seconds
+            )
         # The detail is passed on to callers, and the provider may have echoed the token.
         reply.body.detail = reply.body.detail.replace(token, "…")
         if not capture and (reply.response.status_code, reply.body.code) == (409, CHARGE_VOIDED):
@@ -206,9 +206,9 @@ class PaymentProvider:
                 raise RejectedError("the customer declined the payment", code=CONFIRMATION_DECLINED)
         raise error
 
-    async def _is_confirmed(self, payment: Charged, charge_id: str) -> bool:
+    async def is_confirmed(self, payment: Charged) -> bool:
         """Read whether the customer has confirmed a charge. Raises `RejectedError` if they no longer can."""
-        reply = await self._send(payment, "GET", _charge_path(charge_id))
+        reply = await self._send(payment, "GET", _charge_path(payment.provider_reference))
         match reply.body.status if _is_approved(reply) else None:
             case "captured":
                 return True
@@ -221,9 +221,9 @@ class PaymentProvider:
         raise InDoubtError(_describe(reply), code="provider-failed")
 
     async def cancel(self, payment: Charged) -> None:
-        """Cancel an unconfirmed charge, unless the customer has decided it. Repeat `charge` to learn the outcome."""
-        body = _build_void(payment)
-        await self._update_charge(payment, "void", "/v1/voids", body, lambda charge: charge.status != "unconfirmed")
+        """Cancel an unconfirmed charge, unless the customer has decided it. `is_confirmed` tells the outcome."""
+        path = f"{_charge_path(payment.provider_reference)}/voids"
+        await self._update_charge(payment, "void", path, None, lambda charge: charge.status != "unconfirmed")
 
     async def capture(self, payment: Charged) -> None:
         path = f"{_charge_path(payment.provider_reference)}/captures"

@@ -1,6 +1,6 @@
 """The route that receives the payment provider's webhooks, signed as Standard Webhooks specifies.
 
-A webhook is only a hint that a charge has changed: `handlers.charge` then reads the provider's state. A webhook that is
+A webhook is only a hint that a charge has changed: a poll then reads the provider's state. A webhook that is
 early, late, repeated or out of order therefore does no harm, and polling replaces one that is lost.
 """
 

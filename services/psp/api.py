@@ -239,8 +239,9 @@ async def capture(charge_id: ChargeId) -> ChargeOut:
 
 @router.post("/charges/{charge_id}/voids", status_code=201)
 async def void(charge_id: ChargeId) -> ChargeOut:
-    """Void an authorised charge, releasing the reserved money."""
+    """Void an authorised charge, releasing the reserved money, or a charge that the customer has not confirmed."""
     request = CaptureOrVoidRequest(charge_id, ChargeStatus.VOIDED)
+    await confirmations.cancel((await storage.get_charge(charge_id)).key)
     return ChargeOut.model_validate(await storage.batches().capture_or_void(request))
 
 

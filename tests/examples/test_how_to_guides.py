@@ -225,11 +225,18 @@ class Ministry:
     def __init__(self) -> None:
         self.statuses: dict[str, str] = {}
         self.app = FastAPI()
-        self.app.put("/permits/{key}")(self.apply)
+        self.app.post("/permits")(self.apply)
+        self.app.get("/permits/{key}")(self.read)
         self.app.put("/permits/{key}/{change}")(self.change)
 
-    async def apply(self, key: str, body: pending_api.Notification) -> dict[str, str]:
-        return {"reference": body.reference, "status": self.statuses.setdefault(key, "in-review")}
+    async def apply(self, body: pending_api.Notification) -> dict[str, str]:
+        """Create an application for every request, as an API does that has forgotten the idempotency key."""
+        key = f"{body.reference}-{len(self.statuses)}"
+        self.statuses[key] = "in-review"
+        return await self.read(key)
+
+    async def read(self, key: str) -> dict[str, str]:
+        return {"id": key, "status": self.statuses[key]}
 
     async def change(self, key: str, change: str) -> None:
         self.statuses[key] = {("in-review", "withdrawal"): "withdrawn", ("granted", "surrender"): "surrendered"}[

@@ -79,7 +79,8 @@ RETRY = text(
         UPDATE dockyard.durable_timers SET parked = false, failures = 0, due_at = now(), retry_at = NULL
          WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}
     ), call AS (
-        UPDATE dockyard.external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES}
+        UPDATE dockyard.external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES},
+               first_attempted_at = CASE :evidence WHEN '' THEN first_attempted_at END
          WHERE call_id = :message_id AND parked RETURNING {_CALL_AS_MESSAGE}, step, operation
     ), acted (message) AS (
         SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer
@@ -126,8 +127,8 @@ StateFilter = Annotated[
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 
 
-class RetryDeadLetterIn(RequestBody):
-    """A request body for retrying a dead letter, with the operator's justification for the audit log."""
+class DeadLetterActionIn(RequestBody):
+    """A request body for an action on a dead letter, with the operator's justification for the audit log."""
 
     justification: Annotated[
         str,
@@ -136,7 +137,17 @@ class RetryDeadLetterIn(RequestBody):
     ]
 
 
-class SkipDeadLetterIn(RetryDeadLetterIn):
+class RetryDeadLetterIn(DeadLetterActionIn):
+    """A request body for retrying a dead letter. An outside call whose key has expired also needs evidence."""
+
+    evidence: Annotated[
+        str,
+        JUSTIFICATION.optional,
+        Field(description="Evidence that an outside call has had no effect. Its key's lifetime then starts again."),
+    ] = ""
+
+
+class SkipDeadLetterIn(DeadLetterActionIn):
     """A request body for discarding a dead letter, with evidence that doing so loses nothing."""
 
     evidence: Annotated[
@@ -203,7 +214,7 @@ class DeadLetterAuditPageOut(ResponseBody):
 
 
 async def record_action(
-    connection: Connection, statement: TextClause, action_type: str, message_id: int, body: RetryDeadLetterIn
+    connection: Connection, statement: TextClause, action_type: str, message_id: int, body: DeadLetterActionIn
 ) -> DeadLetterAuditEntryOut:
     """Run `RETRY`, `SKIP` or `RECORD_CALL_ACTION`, which logs the current caller's action, and return the log entry.
 
@@ -211,9 +222,7 @@ async def record_action(
         NotFoundError: If there is no dead letter with this id.
         ConflictError: If the id to skip is that of an outside call.
     """
-    audit = {"operator": current_caller().subject, "evidence": ""} | body.model_dump(
-        include={"justification", "evidence"}
-    )
+    audit = {"operator": current_caller().subject} | body.model_dump(include={"justification", "evidence"})
     rows = await connection.execute(statement, {"message_id": message_id, "action_type": action_type, **audit})
     if not rows:
         if statement is SKIP and await connection.execute(SELECT_FAILING_CALL, {"message_id": message_id}):

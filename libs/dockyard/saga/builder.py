@@ -16,7 +16,7 @@ from dockyard.errors import WAIT_MAX, check_timedelta
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import check_handler, check_plain_function, name_of
 from dockyard.participant.action import NAME_PATTERN, Action
-from dockyard.participant.external.functions import ExternalCall
+from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.payloads import Codec
 from dockyard.personal_data import ERASE_ACTION_NAME, refuse_personal_data, stored_keys
 from dockyard.saga.compiler import (
@@ -122,6 +122,15 @@ class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
         assert isinstance(self._step.do, RemoteActivity)
         undo = replace(self._step.do, operation=Operation.UNDO, build_request=None, function=function)
         self._declaration.add_compensation(self.name, undo)
+        return function
+
+    def poll(self, function: ExternalFunction[InputT, ResultT]) -> ExternalFunction[InputT, ResultT]:
+        """Declare a function `(call, run)` that reads the state of the pending step by `call.reference`.
+
+        It returns the step's result, or raises `RejectedError` or `PendingError`. See `ExternalActionHandler.poll`.
+        """
+        check_handler(function, "call", "run")
+        self._declaration.add_poll(self.name, function)
         return function
 
     def cancel_pending(self, function: ExternalFunction[InputT, None]) -> ExternalFunction[InputT, None]:
@@ -449,6 +458,7 @@ class Saga(Generic[InputT]):
         when: ConditionFunction[InputT] | None = None,
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
+        key_lifetime: timedelta | None = KEY_LIFETIME,
         idempotent: Literal[False] = False,
     ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]: ...
     @overload
@@ -472,6 +482,7 @@ class Saga(Generic[InputT]):
         when: ConditionFunction[InputT] | None = None,
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
+        key_lifetime: timedelta | None = KEY_LIFETIME,
         idempotent: bool = False,
     ) -> Callable[[Any], SagaStep[Any]]:
         """Return a decorator that adds a step `(call, run) -> result` that calls an outside system.
@@ -492,18 +503,22 @@ class Saga(Generic[InputT]):
             when: The step's condition. See `step`.
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The deadline of each call of the function or its compensation.
+            key_lifetime: How long the outside system remembers a key. See `Service.external_action`. Defaults to a day.
             idempotent: Save the step's three commits, for a call that is idempotent by its nature, such as a lookup.
                 The function and its compensation then take only `(run)`. After a crash, even a completed step may run
                 again, at the same time as its compensation or after it. If a step without a compensation is rejected
                 after an attempt in doubt, it is retried and then parked, unless the error has `is_stored=True`.
+                It is repeated at any age, so it must not rely on a key that the outside system forgets.
         """
+        if idempotent and key_lifetime not in {KEY_LIFETIME, None}:
+            raise self._error("a step with `idempotent=True` is repeated at any age: remove that to use `key_lifetime`")
 
         def declare(function: Any) -> SagaStep[Any]:
             kind = self._next_kind(pivot=pivot)
             if idempotent:
                 step = _idempotent_step(function, name, kind, timeout_seconds)
             else:
-                step = self._external_step(function, name, kind, timeout_seconds)
+                step = replace(self._external_step(function, name, kind, timeout_seconds), key_lifetime=key_lifetime)
             step = self._add(step, retry, compensate=compensate, when=when)
             return (IdempotentStep if idempotent else ExternalStep)(self._declaration, step, function)
 

@@ -77,10 +77,17 @@ class Declaration:
         """Give an external step the function that cancels its pending call. Raises `InvalidSagaDefinitionError`."""
         self.steps[name] = replace(self._get_compensatable(name, "`cancel_pending`"), cancel_pending=function)
 
-    def _get_compensatable(self, name: str, function: str) -> Step:
-        step = self.steps[name]
+    def add_poll(self, name: str, function: Callable[..., Awaitable[Any]]) -> None:
+        """Give an external step the function that polls its pending call. Raises `InvalidSagaDefinitionError`."""
+        self.steps[name] = replace(self._get_open(name, "`poll`"), poll=function)
+
+    def _get_open(self, name: str, function: str) -> Step:
         if self.is_compiled:
             raise InvalidSagaDefinitionError(f"declare {function} of {name} before `service.coordinator`")
+        return self.steps[name]
+
+    def _get_compensatable(self, name: str, function: str) -> Step:
+        step = self._get_open(name, function)
         if step.kind is not StepKind.COMPENSATABLE or step.undo is NOTHING_TO_UNDO:
             raise InvalidSagaDefinitionError(
                 f"{function} of {name} would never run: the step is not before the pivot, or has `compensate=False`"

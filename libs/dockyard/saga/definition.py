@@ -252,6 +252,8 @@ class Step:
         parallel_max: How many items of one `for_each` step are sent at once.
         on_pending: Takes effect once, when the participant first answers that the action is pending.
         cancel_pending: For an external step, the application's function that cancels its pending call.
+        poll: For an external step, the application's function that reads the state of its pending call.
+        key_lifetime: For an external step, how long a call may be repeated. None for no limit.
     """
 
     name: str
@@ -272,6 +274,8 @@ class Step:
     parallel_max: int = 1
     on_pending: LocalActivity | None = None
     cancel_pending: Callable[..., Awaitable[None]] | None = None
+    poll: Callable[..., Awaitable[Any]] | None = None
+    key_lifetime: timedelta | None = None
 
     @property
     def is_external(self) -> bool:

@@ -35,9 +35,19 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
         self._get_runtime = get_runtime
         self._step = step
         function = self._with_run(step.do.function)
-        super().__init__(get_context, step.do.action, function, None, step.do.timeout_seconds, HandlerOptions())
+        super().__init__(
+            get_context,
+            step.do.action,
+            function,
+            None,
+            step.do.timeout_seconds,
+            HandlerOptions(),
+            key_lifetime=step.key_lifetime,
+        )
         if isinstance(step.undo, RemoteActivity) and step.undo.function is not None:
             self.compensate(self._with_run(step.undo.function, is_compensating=True, takes_result=True))
+        if step.poll is not None:
+            self.poll(self._with_run(step.poll))
         if step.cancel_pending is not None:
             self.cancel_pending(self._with_run(step.cancel_pending, is_compensating=True))
 

@@ -3,6 +3,7 @@
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from datetime import timedelta
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Generic, Never, TypeVar, cast, overload
@@ -51,7 +52,7 @@ from dockyard.participant.action_handler import ActionHandler, RequestHandler
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import CommandHandler
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
-from dockyard.participant.external.functions import ExternalCall
+from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.participant.external.resolution import resolution_router
 from dockyard.participant.runtime import RegisteredAction
 from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
@@ -302,6 +303,7 @@ class Service(Generic[S]):
         hook_timeout_seconds: float | None = None,
         group_commit: bool = False,
         concurrent_attempts: bool = False,
+        key_lifetime: timedelta | None = KEY_LIFETIME,
     ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
         """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
 
@@ -316,6 +318,9 @@ class Service(Generic[S]):
             group_commit: Let the hooks of several calls share transactions. See `action`.
             concurrent_attempts: Repeat a call at once after a crash, or if another replica is slow. Pass True only if
                 the outside system recognises a repeated request even while it is still working on the first one.
+            key_lifetime: How long the outside system remembers an idempotency key. A call in doubt is repeated for this
+                long after its first attempt, and then parked. Polls and `cancel_pending` have no such limit. Defaults
+                to a day. Pass None if all of the action's functions are always safe to repeat.
 
         Raises:
             ValueError: If the action belongs to another service, or is already implemented.
@@ -329,6 +334,7 @@ class Service(Generic[S]):
                 labels,
                 timeout_seconds,
                 options,
+                key_lifetime=key_lifetime,
                 concurrent_attempts=concurrent_attempts,
             )
         )
@@ -352,9 +358,9 @@ class Service(Generic[S]):
             return function
 
         action = erase_action(self.name)
-        self.external_action(action, timeout_seconds=ATTEMPT_TIMEOUT_SECONDS, concurrent_attempts=True)(
-            erase_personal_data
-        )
+        self.external_action(
+            action, timeout_seconds=ATTEMPT_TIMEOUT_SECONDS, concurrent_attempts=True, key_lifetime=None
+        )(erase_personal_data)
         self.resource(restart_saga_search)
         declare_failpoints(*erasure_failpoints(self.name))
         return register

@@ -75,6 +75,7 @@ class ScriptedParticipants:
         self.declared = {_name_in_plan(step, saga): step for step in saga.declaration.steps.values()}
         self._clock = clock
         self._attempts: Counter[tuple[str, str]] = Counter()
+        self._first_details: dict[str, Mapping[str, str]] = {}
         self._has_committed: set[tuple[str, str]] = set()
         self._scripts = {
             (operation, _to_key(key)): script for operation, given in scripts.items() for key, script in given.items()
@@ -111,8 +112,11 @@ class ScriptedParticipants:
         except RejectedError as rejection:
             raise _stored(rejection) from None
         except PendingError as pending:
+            if step and step.key_lifetime is not None and step.poll is None:
+                pytest.fail(f"the external step {step.name} is pending, but cannot be polled: declare its `poll`")
             time_left = self.waits.time_left(attempt.step, pending.timeout)
-            raise PendingError(pending.message, timeout=time_left, details=pending.details) from None
+            details = {**self._first_details.setdefault(attempt.step, pending.details), **pending.details}
+            raise PendingError(pending.message, timeout=time_left, details=details) from None
 
     async def invoke(
         self, name: str, function: Callable[[Transaction], Awaitable[Any]], run: SagaRun[Any], step: str = ""

@@ -74,6 +74,7 @@ def simulate(
     - A result. A step that returns None needs no script, and any other step fails the test without one.
     - An error, such as `RejectedError`, `UnavailableError`, `InDoubtError` or `PendingError`.
     - A list of scripts for successive attempts, of which the last one repeats. Each item counts its own attempts.
+      After a `PendingError`, the next ones are the answers of the polls.
     - A plain function that returns a script. It gets an action's request, and otherwise the `SagaRun`.
 
     **Local functions really run**, unless they have a script: the pivot, local steps, their compensations and the

@@ -54,13 +54,16 @@ def retry(
     service: ServiceArgument,
     message_id: IdArgument,
     reason: ReasonOption,
+    evidence: Annotated[
+        str, typer.Option(help="Evidence that an outside call with an expired key had no effect.")
+    ] = "",
     as_json: JsonOption = False,
 ) -> None:
     """Retry a message that a consumer failed to apply (a dead letter), or a parked outside call.
 
     Once it is applied, the deferred messages with the same ordering key are processed.
     """
-    _apply_action(home, service, message_id, "retry", {"justification": reason}, as_json)
+    _apply_action(home, service, message_id, "retry", {"justification": reason, "evidence": evidence}, as_json)
 
 
 def skip(

@@ -41,6 +41,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 Run = SagaRun[TripRequest]
 REFUSED = RejectedError("the trip is too long", code="too-long")
+PENDING = PendingError("the airline decides later", timeout=timedelta(days=3), reference="7")
+EXPIRE_KEYS = "UPDATE external_calls SET first_attempted_at = first_attempted_at - interval '2 days'"
 OPERATOR = {"justification": "ticket 7", "evidence": "the airline's records"}
 
 
@@ -102,6 +104,11 @@ class Agency(Trips):
         @saga.external(when=when, **{"timeout_seconds": WAIT_TIMEOUT_SECONDS} | options)
         async def buy(call: ExternalCall, run: Run) -> Ticket:
             return await self.airline.issue(call, f"{run.input.passport} {run[quote].amount}")
+
+        @buy.poll
+        async def check(call: ExternalCall, run: Run) -> Ticket:
+            await self.airline.reach("request")
+            return Ticket(int(call.reference))
 
         @saga.local(compensate=False)
         async def review(tx: Transaction, run: Run) -> None:
@@ -220,12 +227,38 @@ async def test_skipped_and_rejected_steps_are_not_compensated(agency: Agency, ai
 
 
 async def test_pending_step_waits_and_is_withdrawn(agency: Agency, airline: Airline) -> None:
-    airline.errors["request"] = PendingError("the airline decides later", timeout=timedelta(days=1))
+    airline.errors["request"] = PENDING
     trip_id = await agency.run("waiting")
 
     await agency.abort(trip_id)
 
     assert (await agency.until_ended(trip_id), airline.tickets) == ("compensated", {})
+
+
+async def test_pending_step_gets_its_result_from_a_poll(airline: Airline, settings: ServiceSettings) -> None:
+    airline.errors["request"] = PENDING
+    async with Agency(airline).running(settings) as agency:
+        trip_id = await agency.run("waiting")
+        airline.errors.clear()
+        await rows(settings.database_url, f"{EXPIRE_KEYS}, poll_at = now()")
+
+        assert await agency.until_ended(trip_id) == "completed"
+    assert (len(airline.calls), agency.reached[-1]) == (1, "send Ticket(number=7)")
+
+
+async def test_call_is_parked_after_an_outage_that_outlasts_its_key(
+    airline: Airline, settings: ServiceSettings
+) -> None:
+    airline.errors["response"] = BROKEN
+    async with Agency(airline).running(settings) as agency:
+        await agency.run("parked")
+    airline.errors.clear()
+    airline.calls.clear()
+    await rows(settings.database_url, EXPIRE_KEYS)
+
+    async with Agency(airline).running(await without_backoff(settings)) as agency:
+        assert "the idempotency key of buy is older" in (await agency.until_dead_letter())["error"]
+    assert airline.calls == []
 
 
 async def test_another_replica_repeats_the_call_from_the_only_copy_of_the_input(
@@ -287,7 +320,7 @@ async def test_call_that_outlives_its_saga_goes_with_its_version(airline: Airlin
     async with Agency(airline, compensate=False).running(settings) as agency:
         await agency.run("compensated", agency.booking)
         await agency.run("compensated", agency.newer)
-        airline.errors["request"] = PendingError("the airline decides later", timeout=timedelta(days=1))
+        airline.errors["request"] = PENDING
         await agency.run("waiting", agency.newer)
 
     async def start_release(saga: Saga[TripRequest]) -> list[str]:

@@ -125,7 +125,7 @@ async def test_a_decision_completes_the_saga(system: System, is_webhook_lost: bo
     else:
         async with system.visas.service.transaction() as tx:
             await system.apply.refresh(tx, trip_id)
-    assert (await system.finish(), system.consulate.call_names) == (["desk 7", "visa ada"], ["apply", "apply"])
+    assert (await system.finish(), system.consulate.call_names) == (["desk 7", "visa ada"], ["apply", "poll"])
 
 
 async def test_a_coordinator_wakes_for_its_own_action(make_database: DatabaseFactory) -> None:

@@ -87,7 +87,7 @@ class Club:
         self.members = service.repository(Member)
         self.member_list = service.projection(of=Member, tables=[MEMBER_LIST], timeout_seconds=600)(self.list_member)
         self.remind = service.command(name="remind")(self.receive)
-        self.send_letter = service.external_action(SEND_LETTER)(self.post)
+        self.send_letter = service.external_action(SEND_LETTER, key_lifetime=None)(self.post)
         service.publishes(INVITATIONS)
         service.subscribe(INVITATIONS, GuestsInvited)(self.receive)
         service.erasure()(self.erase_member)

@@ -41,17 +41,24 @@ class ReviewingConsulate:
         return [name for name, _ in self.calls]
 
     async def apply(self, call: ExternalCall, application: Application) -> Visa:
-        status = self.statuses.setdefault(call.transaction_id, "reviewing")
-        await self._respond("apply", call)
+        self.statuses.setdefault(call.transaction_id, "reviewing")
+        return await self._report("apply", call, call.transaction_id, application)
+
+    async def poll(self, call: ExternalCall, application: Application) -> Visa:
+        return await self._report("poll", call, call.reference, application)
+
+    async def _report(self, name: str, call: ExternalCall, reference: str, application: Application) -> Visa:
+        status = self.statuses[reference]
+        await self._respond(name, call)
         if status == "reviewing":
-            raise PendingError("under review", **self.answer)
+            raise PendingError("under review", **{"reference": reference} | self.answer)
         if status in {"refused", "dropped"}:
             raise RejectedError(f"the application was {status}", code=status)
         return Visa(application.name)
 
     async def drop(self, call: ExternalCall, application: Application) -> None:
-        if self.statuses[call.transaction_id] == "reviewing":
-            self.statuses[call.transaction_id] = self.status_after_cancel
+        if self.statuses[call.reference] == "reviewing":
+            self.statuses[call.reference] = self.status_after_cancel
         await self._respond("drop", call)
 
     async def withdraw(self, call: ExternalCall, visa: Visa) -> None:
@@ -70,6 +77,7 @@ def declare_apply(
 ) -> ExternalActionHandler[Application, Visa]:
     """Declare the action. Its hooks write to the table `journal`."""
     apply = service.external_action(APPLY, timeout_seconds=60)(consulate.apply)
+    apply.poll(consulate.poll)
     apply.compensate(consulate.withdraw)
     if can_cancel:
         apply.cancel_pending(consulate.drop)

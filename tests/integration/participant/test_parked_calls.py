@@ -46,6 +46,11 @@ async def keep_failing(visas: Replica, error: Exception, attempts: int = ATTEMPT
     visas.consulate.errors_before.clear()
 
 
+async def age_keys(visas: Replica, hours: float) -> None:
+    statement = "UPDATE external_calls SET first_attempted_at = first_attempted_at - $1::interval, leased_until = now()"
+    await visas.running.rows(statement, timedelta(hours=hours))
+
+
 @pytest.fixture
 async def visas(url: str) -> AsyncIterator[Replica]:
     async with open_replica(url, Consulate()) as replica:
@@ -86,6 +91,68 @@ async def test_an_outage_parks_a_call_only_after_a_day(visas: Replica) -> None:
     assert len(await list_calls(visas.running, "deferred")) == 1
     await keep_failing(visas, UnavailableError("503"), attempts=1, seconds=10 * 3600)
     assert len(await list_calls(visas.running)) == 1
+
+
+@pytest.mark.parametrize(
+    ("mode", "operation"), [(IMMEDIATE, DO), (IMMEDIATE, UNDO), (RESERVE, DO), (RESERVE, UNDO), (RESERVE, CONFIRM)]
+)
+async def test_a_call_with_an_expired_key_is_not_repeated(
+    visas: Replica, mode: ExecutionMode, operation: Operation
+) -> None:
+    if operation is not DO:
+        await visas.send(DO, mode)
+    for hours in (23, 2):
+        await visas.lose_response(operation, mode)
+        await age_keys(visas, hours)
+    visas.consulate.calls.clear()
+
+    assert await visas.send(operation, mode) == "call-parked"
+    (await repair(visas.running, "retry")).raise_for_status()
+    await visas.apply.recover()
+    (call,) = await list_calls(visas.running)
+    assert ("older than its `key_lifetime`" in call["error"], visas.consulate.calls) == (True, [])
+
+    assert (await repair(visas.running, "retry", evidence="not on the statement")).json()["evidence"]
+    await visas.apply.recover()
+    assert (len(visas.consulate.calls), await visas.send(operation, mode)) == (1, "done")
+
+
+@pytest.mark.parametrize("mode", [IMMEDIATE, RESERVE])
+async def test_an_expired_key_is_not_used_to_undo_and_each_key_has_its_own_age(url: str, mode: ExecutionMode) -> None:
+    async with open_replica(url, Consulate(), declared={"cancel_in_doubt": True}) as visas:
+        await visas.lose_response(DO, mode)
+        await age_keys(visas, 48)
+        assert (await visas.send(UNDO, mode), len(visas.consulate.calls)) == ("call-parked", 1)
+
+        await age_keys(visas, 48)
+        (await repair(visas.running, "took-effect", result={"number": "7"})).raise_for_status()
+        visas.consulate.errors_before.append(InDoubtError("500"))
+        assert await visas.send(UNDO, mode) == "in-doubt"
+
+        await age_keys(visas, 48)
+        await visas.apply.recover()
+        (await repair(visas.running, "no-effect")).raise_for_status()
+        assert (await visas.send(UNDO, mode), await visas.leftovers()) == ("done", [])
+
+
+@pytest.mark.parametrize(
+    ("lifetime", "hours", "outcome"),
+    [(None, 9000, "done"), (timedelta(days=7), 48, "done"), (timedelta(0), 0, "call-parked")],
+)
+async def test_an_action_declares_its_key_lifetime(url: str, lifetime: object, hours: int, outcome: str) -> None:
+    async with open_replica(url, Consulate(), declared={"key_lifetime": lifetime}) as visas:
+        await visas.lose_response()
+        await age_keys(visas, hours)
+        assert await visas.send() == outcome
+
+
+async def test_the_deadline_of_a_repeated_call_is_not_after_the_end_of_its_key(url: str) -> None:
+    async with open_replica(url, Consulate(), declared={"timeout_seconds": 7200}) as visas:
+        await visas.lose_response()
+        await age_keys(visas, 23)
+        await visas.apply.recover()
+        assert len(visas.consulate.calls) == 2
+        assert visas.consulate.deadline <= visas.running.context.clock.monotonic() + 3600
 
 
 async def test_a_call_that_fails_while_others_succeed_is_parked(visas: Replica) -> None:
@@ -170,7 +237,7 @@ async def test_a_pending_call_backs_off_and_is_not_parked_before_its_deadline(ur
     async with pending.open_replica(url, consulate) as visas:
 
         async def fail_after(duration: timedelta) -> int:
-            consulate.errors["apply"] = REFUSED
+            consulate.errors["poll"] = REFUSED
             await visas.running.rows(AGE_FAILURES.replace("leased_until - $1", "leased_until"), duration)
             return await visas.count_calls_after(duration)
 

@@ -21,6 +21,7 @@ from dockyard import (
     UnavailableError,
 )
 from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS
+from dockyard.errors import StartupError
 from dockyard.execution.barrier import Operation
 from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.participant.external.call_table import CALLS_BACKLOG
@@ -41,7 +42,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 DO, UNDO = Operation.DO, Operation.UNDO
 ADVANCE = """
     UPDATE external_calls SET pending_since = pending_since - $1::interval, poll_at = poll_at - $1,
-           pending_until = pending_until - $1, leased_until = leased_until - $1, attempted_at = attempted_at - $1
+           pending_until = pending_until - $1, leased_until = leased_until - $1, attempted_at = attempted_at - $1,
+           first_attempted_at = first_attempted_at - $1
 """
 
 
@@ -161,6 +163,50 @@ async def test_the_first_answer_fixes_the_deadline(visas: Replica, consulate: Re
     }
     assert [round(fault.pending.time_left_ms / 86_400_000) for fault in faults] == [3, 1, 0]
     assert (faults[-1].pending.time_left_ms, await visas.journal()) == (0, ["under review"])
+
+
+async def test_polls_use_the_first_answer_and_outlive_the_key(visas: Replica, consulate: ReviewingConsulate) -> None:
+    await visas.send()
+    consulate.answer = {"timeout": TIMEOUT, "reference": "another"}
+    await visas.count_calls_after(timedelta(days=2))
+    await visas.refresh()
+    await visas.apply.recover()
+    assert (await visas.execute()).details == {"desk": "7"}
+    assert (await visas.send(UNDO), consulate.statuses) == ("nothing", {"t1": "dropped"})
+    assert [(name, call.reference) for name, call in consulate.calls] == [
+        ("apply", ""),
+        *((name, "t1") for name in ("poll", "poll", "poll", "drop", "poll")),
+    ]
+
+
+async def test_a_refresh_before_a_replayed_first_answer_is_not_lost(visas: Replica) -> None:
+    visas.consulate.errors["apply"] = InDoubtError("lost")
+    await visas.send()
+    await visas.refresh()
+    assert await visas.send() == "pending"
+    assert [await visas.count_calls_after(timedelta(0)) for _ in range(2)] == [1, 0]
+
+
+@pytest.mark.parametrize("missing", ["poll", "reference"])
+async def test_an_answer_that_cannot_be_polled_is_parked(url: str, consulate: ReviewingConsulate, missing: str) -> None:
+    service: Service[Any] = Service("visas")
+    apply = service.external_action(APPLY)(consulate.apply)
+    if missing == "reference":
+        apply.poll(consulate.poll)
+        consulate.answer["reference"] = ""
+    async with run_service(service, url) as running:
+        for problem in ("as `reference`, and read its state in @apply.poll", "is parked"):
+            with pytest.raises(InDoubtError, match=problem):
+                await running.execute(APPLY, "t1", Application())
+    assert consulate.call_names == ["apply"]
+
+
+async def test_a_cancellation_without_a_poll_is_refused_at_startup(url: str, consulate: ReviewingConsulate) -> None:
+    service: Service[Any] = Service("visas")
+    service.external_action(APPLY)(consulate.apply).cancel_pending(consulate.drop)
+    with pytest.raises(StartupError, match=r"declare @apply\.poll"):
+        async with run_service(service, url):
+            pass
 
 
 async def test_an_answer_from_before_the_deadline_does_not_time_out(visas: Replica) -> None:
@@ -298,13 +344,13 @@ async def test_a_compensation_cancels_first_and_reverses_what_was_too_late(
     consulate.status_after_cancel, consulate.errors = status, {"drop": error} if error else {}
     assert (await visas.send(UNDO), consulate.statuses) == (outcome, {"t1": final})
     assert await visas.journal() == ["under review", status]
-    assert len({call.idempotency_key for _, call in consulate.calls}) == len(set(consulate.call_names))
+    assert len({call.idempotency_key for _, call in consulate.calls}) == len(set(consulate.call_names) - {"poll"})
 
 
 async def test_an_action_that_turns_out_to_be_pending_is_cancelled(visas: Replica) -> None:
     visas.consulate.errors["apply"] = InDoubtError("lost")
     assert (await visas.send(), await visas.send(UNDO)) == ("in-doubt", "nothing")
-    assert visas.consulate.call_names == ["apply", "apply", "drop", "apply"]
+    assert visas.consulate.call_names == ["apply", "apply", "drop", "poll"]
 
 
 async def test_a_compensation_is_in_doubt_while_the_action_stays_pending(visas: Replica) -> None:
@@ -380,6 +426,7 @@ async def test_an_interruption_at_any_commit_or_call_changes_nothing(
     ("answer", "remedy"),
     [
         ({"timeout": timedelta(0)}, "timeout is zero"),
+        *(({"reference": reference}, "must be strings") for reference in (7, None, "\0", "x" * 5000)),
         *(
             ({"details": details}, "must be strings")
             for details in (

@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter, deque
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 from sqlalchemy import text
 
@@ -108,12 +109,12 @@ def create_service(
     *,
     cancel_in_doubt: bool = False,
     timeout_seconds: float = 60.0,
-    concurrent_attempts: bool = False,
+    **options: Any,
 ) -> tuple[Service[ServiceSettings], ExternalActionHandler[Application, Visa]]:
     """Declare one replica of the service, and return it with its action."""
     service: Service[ServiceSettings] = Service("visas")
 
-    @service.external_action(APPLY, timeout_seconds=timeout_seconds, concurrent_attempts=concurrent_attempts)
+    @service.external_action(APPLY, timeout_seconds=timeout_seconds, **options)
     async def apply(call: ExternalCall, application: Application) -> Visa:
         return await consulate.decide("apply", call, application, "issued")
 

@@ -59,6 +59,20 @@ MUTANTS = (
         ("tests/integration/participant/test_pending_actions.py::test_a_refresh_during_a_call_is_not_lost",),
     ),
     Mutant(
+        "a poll repeats the creating request",
+        "libs/dockyard/participant/external/executor.py",
+        "if is_poll else call",
+        "if False else call",
+        ("tests/integration/participant/test_pending_actions.py::test_polls_use_the_first_answer_and_outlive_the_key",),
+    ),
+    Mutant(
+        "a call is repeated with an expired key",
+        "libs/dockyard/participant/external/executor.py",
+        "self.functions.key_seconds_left(call)) <= 0:",
+        "math.inf) <= 0:",
+        ("tests/integration/participant/test_parked_calls.py::test_a_call_with_an_expired_key_is_not_repeated",),
+    ),
+    Mutant(
         "a purged transaction is exempted from the watermark",
         "libs/dockyard/participant/retention.py",
         "WHERE id > after AND id <= upto)",

@@ -15,9 +15,9 @@ MUTANTS = (
     ),
     Mutant(
         "a charge that the customer has confirmed counts as unconfirmed",
-        "services/payment/provider.py",
-        "if is_retry and await self._is_confirmed(",
-        "if False and await self._is_confirmed(",
+        "services/payment/handlers.py",
+        "if not await provider().is_confirmed(charged):",
+        "if True:",
         (f"{TESTS}::test_each_path_has_its_outcome",),
     ),
     Mutant(

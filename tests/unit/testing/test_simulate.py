@@ -12,6 +12,7 @@ from sqlalchemy import text
 from dockyard import (
     Action,
     Aggregate,
+    ExternalCall,
     InDoubtError,
     PendingError,
     RejectedError,
@@ -158,6 +159,28 @@ def test_pending_action_is_polled_until_its_first_deadline(later: list[Note], ou
     assert (run.waiting_for, len(run.requests(funds))) == ([funds], 2)
     run.advance(DAY / 2)
     assert [note.text for note in run.published] == outcome
+
+
+def test_pending_external_step_needs_a_poll() -> None:
+    results = {"debit": [PendingError("the bank decides", timeout=DAY, reference="7"), RESERVED]}
+    with pytest.raises(pytest.fail.Exception, match="debit is pending, but cannot be polled"):
+        simulate(declare_debit(has_poll=False), Application(), results=results)
+
+    run = simulate(declare_debit(has_poll=True), Application(), results=results)
+    run.advance(DAY)
+    assert run.state == "completed"
+
+
+def declare_debit(*, has_poll: bool) -> Saga[Application]:
+    saga = Saga("debit", input=Application)
+
+    async def debit(call: ExternalCall, run: SagaRun[Application]) -> Note:
+        raise AssertionError("a simulation must not call an outside system")
+
+    step = saga.external(pivot=True)(debit)
+    if has_poll:
+        step.poll(debit)
+    return saga
 
 
 def test_pending_items_count_towards_parallel_max() -> None:

@@ -60,13 +60,15 @@ TIMERS = (
 )
 
 PENDING_CALLS = (
-    # The first four columns are NULL unless the call is pending.
+    # The first five columns are NULL unless the call is pending.
     """
     ALTER TABLE external_calls
         ADD COLUMN pending_since timestamptz,
         ADD COLUMN pending_until timestamptz,
         ADD COLUMN pending_message text COLLATE "C",
+        ADD COLUMN pending_details bytea,
         ADD COLUMN poll_at timestamptz,
+        ADD COLUMN reference text COLLATE "C" NOT NULL DEFAULT '',
         ADD COLUMN leased_until timestamptz NOT NULL DEFAULT '-infinity',
         ADD COLUMN refreshes bigint NOT NULL DEFAULT 0
     """,

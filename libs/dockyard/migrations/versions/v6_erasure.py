@@ -41,7 +41,8 @@ PERSONAL_DATA = (
 
 PARKED_CALLS = (
     # A call gets its id at its first failure, from the sequence of dead letters. `open_attempts` have begun and not
-    # ended, and `attempted_at` is when the last one began. `restarts` is part of the idempotency key.
+    # ended, and `attempted_at` is when the last one began. `restarts` is part of the idempotency key, and
+    # `first_attempted_at` is when the first attempt with that key began.
     """
     ALTER TABLE external_calls
         ADD COLUMN call_id bigint,
@@ -53,6 +54,7 @@ PARKED_CALLS = (
         ADD COLUMN parked boolean NOT NULL DEFAULT false,
         ADD COLUMN open_attempts int NOT NULL DEFAULT 0,
         ADD COLUMN attempted_at timestamptz NOT NULL DEFAULT now(),
+        ADD COLUMN first_attempted_at timestamptz,
         ADD COLUMN restarts int NOT NULL DEFAULT 0
     """,
     "CREATE INDEX external_calls_failed ON external_calls (call_id) WHERE call_id IS NOT NULL",

@@ -1,13 +1,14 @@
 """Actions that call an outside system, as declared with `Service.external_action`."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import BacklogMonitor
-from dockyard.errors import PendingError, RejectedError
+from dockyard.errors import PendingError, RejectedError, StartupError
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import from_outcome, to_result
 from dockyard.execution.signatures import check_handler
@@ -63,6 +64,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     retry, or by any replica after `RECOVERY_MIN_AGE_SECONDS`. An action that is in doubt is repeated before it is
     compensated, so a compensation always receives a result. A call that keeps failing is parked as a dead letter, for
     an operator to retry or resolve: after `CALL_PARK_AFTER_SECONDS`, or after a day if the outside system is down.
+    A call in doubt whose first attempt is older than `key_lifetime` is parked instead of being repeated.
 
     By default a call has one attempt at a time, across all replicas. After a crash, the next one therefore begins only
     when the timeout of the interrupted attempt and five more seconds have passed.
@@ -71,10 +73,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     take effect **exactly once**. The hooks of one step never run concurrently. The request is stored
     only until its call has finished.
 
-    If the outside system decides later, raise `PendingError` and declare `cancel_pending`. The saga then waits. The
-    function is called again after each `refresh`, at each poll and at the timeout, until it returns or is rejected, so
-    a repeated call must report the outside system's **current** state. By default, the polls start after 5 seconds and
-    slow down to one an hour. A try, confirm, cancel or compensation cannot be pending.
+    If the outside system decides later, raise `PendingError` with its id as `reference`, and declare `poll` and
+    `cancel_pending`. The saga then waits. A try, confirm, cancel or compensation cannot be pending.
 
     TCC and two-phase commit both need `try_`, `confirm` and `cancel`, because an outside system cannot join a prepared
     transaction. In a choreography, the rule's event is published when the result is committed.
@@ -95,6 +95,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         timeout_seconds: float,
         options: HandlerOptions,
         *,
+        key_lifetime: timedelta | None,
         concurrent_attempts: bool = False,
     ) -> None:
         super().__init__(get_context, action, function, labels, options)
@@ -106,6 +107,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
             options,
             self.find_purged_result,
             concurrent_attempts,
+            key_lifetime,
         )
         declare_failpoints(*call_failpoints(action.participant))
 
@@ -131,15 +133,26 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
 
         This is optional: without it, the try is repeated and then cancelled. Use it only if the outside system can
         cancel by `call.action_key`, and rejects a try that arrives afterwards. The try's `after` hook then never runs.
+        A try that is older than `key_lifetime` is parked instead.
         """
         return self._add(CallKind.CANCEL_IN_DOUBT, function)
+
+    def poll(self, function: CallFunction[RequestT, ResultT]) -> CallFunction[RequestT, ResultT]:
+        """Declare `async def function(call, request)`, which reads the state of a pending action by `call.reference`.
+
+        It returns the action's result, or raises `RejectedError` or another `PendingError`, and must create nothing. It
+        runs after each `refresh`, at the timeout, and by default after 5 seconds and then less often, down to hourly.
+        An action with `key_lifetime=None` needs none: its own function is then called again.
+        """
+        self._add(CallKind.POLL, function)
+        return function
 
     def cancel_pending(self, function: CallFunction[RequestT, None]) -> CallFunction[RequestT, None]:
         """Declare `async def function(call, request)`, which asks the outside system to drop a pending action.
 
-        It is called at least once when a pending action must be compensated, and need not report whether it was in
-        time. The action's function is called next: it is rejected if the action was dropped, and otherwise its result
-        is compensated. While the action stays pending, both calls are repeated, and finally the compensation is parked.
+        It is called at least once when a pending action must be compensated, gets `call.reference`, and need not report
+        whether it was in time. A poll follows: it is rejected if the action was dropped, and otherwise its result is
+        compensated. While the action stays pending, both calls are repeated, and finally the compensation is parked.
         It continues when the outside system has decided, which is also what happens without this function.
         """
         self._add(CallKind.CANCEL_PENDING, function)
@@ -155,7 +168,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         return hook
 
     async def refresh(self, tx: Transaction, transaction_id: str, step: str = "") -> None:
-        """Make the function of a pending action run again as soon as `tx` commits, for example after a webhook.
+        """Poll a pending action as soon as `tx` commits, for example after a webhook.
 
         The request survives a crash, and may precede the first pending answer. It does nothing if the call is unknown
         or has finished. It locks the call, so make it before `tx` locks a row that the action's hooks change.
@@ -194,6 +207,11 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
 
     def start(self, context: ServiceContext) -> None:
         """Start the action's background work. The service calls this at startup."""
+        if self._has_phase(CallKind.CANCEL_PENDING) and self._functions.lacks_poll:
+            raise StartupError(
+                f"{self.action.name} can be pending, but cannot be polled: declare"
+                f" {self._functions.decorator_name(CallKind.POLL)}, which reads the state by `call.reference`"
+            )
         super().start(context)
         context.get(_start_backlog_monitor)
         context.get(CallResolver).executors[self.action.name] = context.get(self._create_executor)

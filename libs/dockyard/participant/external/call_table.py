@@ -27,7 +27,8 @@ from dockyard.participant.holds import step_columns
 _WRITTEN = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
 COLUMNS = f"""
     {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts,
-    CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END
+    CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END,
+    coalesce(extract(epoch FROM now() - first_attempted_at)::float8, '-infinity'), reference
 """
 # The calls that should be making progress: a pending one is left out until its poll is due, and so is a parked step.
 IS_ACTIVE = """
@@ -67,14 +68,16 @@ SELECT_CALLS = text(f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_S
 # Open attempts that are older than `:attempt_seconds` have crashed, and are no longer counted.
 UPSERT_CALLS = text(
     f"""
-    INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts)
-    SELECT * FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints,
-                         :kinds, :arguments, :attempted, :actions, :new_attempts)
+    INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
+    SELECT *, CASE WHEN attempted THEN now() END
+      FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints, :kinds,
+                  :arguments, :attempted, :actions, :new_attempts) AS calls ({_WRITTEN})
     ON CONFLICT (transaction_id, step, operation) DO UPDATE
        SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
            open_attempts = excluded.open_attempts + CASE
                WHEN external_calls.attempted_at > now() - make_interval(secs => :attempt_seconds)
                THEN external_calls.open_attempts ELSE 0 END,
+           first_attempted_at = coalesce(external_calls.first_attempted_at, excluded.first_attempted_at),
            attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
@@ -134,6 +137,8 @@ class UnfinishedCall:
         is_parked: True if no attempt may begin until an operator acts.
         restarts: How often an operator has found that the call had no effect.
         attempt_age_seconds: The time since the last attempt began. Infinite if all attempts are known to have ended.
+        key_age_seconds: The time since the first attempt with the call's key began. Minus infinity before that.
+        reference: What the first pending answer has stored for the polls.
     """
 
     command: ActionCommand
@@ -146,6 +151,8 @@ class UnfinishedCall:
     is_parked: bool = False
     restarts: int = 0
     attempt_age_seconds: float = math.inf
+    key_age_seconds: float = -math.inf
+    reference: str = ""
 
     @property
     def success(self) -> StoredResult:

@@ -1,5 +1,6 @@
 """The execution of an external action's commands: begin, call the outside system, and finish."""
 
+import dataclasses
 import math
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
@@ -29,6 +30,7 @@ from dockyard.participant.external.failures import FailureRecorder, parked_error
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
     ManualActionRequiredError,
+    NotRepeatableError,
     decode_argument,
     identify_call,
 )
@@ -162,8 +164,10 @@ class ExternalExecutor:
         """Call the outside system, and record the answer or the failure."""
         if call.is_parked:
             raise parked_error(call.command.action.name)
-        async with self._recording_failure(call.command, call.kind, ends_at):
-            result = await self._call(call, deadline_at, ends_at)
+        is_poll = call.reference and CallKind.POLL in self.functions.by_kind
+        attempt = dataclasses.replace(call, kind=CallKind.POLL) if is_poll else call
+        async with self._recording_failure(call.command, attempt.kind, ends_at):
+            result = await self._call(attempt, deadline_at, ends_at)
             outcome = await self._finishes.submit(CompletedCall(call, result), key=call.command.step_key)
             if isinstance(outcome, Exception):
                 raise outcome
@@ -184,9 +188,9 @@ class ExternalExecutor:
             raise
 
     async def _finish_pending(self, waiting: Waiting) -> None:
-        """Ask the outside system to cancel a pending action, and repeat the action to learn its outcome.
+        """Ask the outside system to cancel a pending action, and poll the action to learn its outcome.
 
-        The action is repeated even if the cancellation fails, which it may do because the action has just succeeded.
+        The action is polled even if the cancellation fails, which it may do because the action has just succeeded.
         """
         problem = f"{waiting.blocker.action.name} is still pending, and this command continues once it has a result"
         failure: Exception = ManualActionRequiredError(problem)
@@ -243,9 +247,14 @@ class ExternalExecutor:
         timeout_seconds = min(self.functions.timeout_seconds, ends_at - CANCEL_DELAY_SECONDS - now)
         if timeout_seconds <= 0:
             raise InDoubtError(f"the time for {name} passed before it could be called; retry the same command")
-        deadline_at = min(deadline_at, now + timeout_seconds + settings.breakpoint_seconds)
+        if (key_seconds := self.functions.key_seconds_left(call)) <= 0:
+            raise NotRepeatableError(
+                f"the idempotency key of {name} is older than its `key_lifetime`, so a retry could take effect twice:"
+                " look the call up in the outside system, and use `dockyard dead-letters resolve`"
+            )
+        deadline_at = min(deadline_at, now + key_seconds, now + timeout_seconds + settings.breakpoint_seconds)
         argument = decode_argument(command, call.kind, call.argument)
-        work = partial(function, identify_call(command, call.kind, call.restarts, is_retry=call.attempted), argument)
+        work = partial(function, identify_call(call), argument)
         self._calls_in_flight += 1
         try:
             with use_request_metadata(replace(current_request(), deadline=deadline_at)):

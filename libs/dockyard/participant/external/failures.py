@@ -13,7 +13,7 @@ from sqlalchemy import DateTime, Double, bindparam, text
 from dockyard.core.context import ServiceContext
 from dockyard.errors import DockyardError, HandlerTimeoutError, InDoubtError, UnavailableError
 from dockyard.execution.barrier import BarrierKey
-from dockyard.participant.external.functions import ManualActionRequiredError
+from dockyard.participant.external.functions import ManualActionRequiredError, NotRepeatableError
 from dockyard.participant.external.plan import CallKind
 from dockyard.payloads import to_safe_text
 from dockyard.resilience.failure_classification import as_failure
@@ -21,7 +21,7 @@ from dockyard.telemetry.logs import get_logger
 
 FAILURES_MIN = 5
 BACKOFF_SECONDS_MAX = 300
-# Many APIs forget an idempotency key after a day. A later attempt could take effect a second time.
+# An outage that lasts this long needs an operator, even if the call's key is still valid.
 OUTAGE_SECONDS_MAX = 86_400
 
 # True for a refusal, or if the function has worked for another call since this one last failed.
@@ -38,7 +38,7 @@ RECORD_FAILURE = text(
            open_attempts = greatest(open_attempts - :ended_attempts, 0),
            leased_until = now() + make_interval(
                secs => least(greatest(floor({_SECONDS_FAILING} / 4), :delay_seconds_min), {BACKOFF_SECONDS_MAX})),
-           parked = coalesce(pending_until <= now(), true) AND (
+           parked = :is_final OR coalesce(pending_until <= now(), true) AND (
                {_IS_OWN} AND own_failures + 1 >= {FAILURES_MIN} AND {_SECONDS_FAILING} >= :park_after_seconds
                OR failures + 1 >= {FAILURES_MIN} AND {_SECONDS_FAILING} >= {OUTAGE_SECONDS_MAX}) OR parked
      WHERE (transaction_id, step, operation) = (:transaction_id, :step, :operation)
@@ -53,7 +53,7 @@ log = get_logger(__name__)
 def parked_error(action: str) -> InDoubtError:
     """Return the error for a command whose call is parked. It has no retry delay, so a saga counts it and parks too."""
     return InDoubtError(
-        f"the outside call of {action} keeps failing and is parked for an operator: see `dockyard dead-letters list`",
+        f"the outside call of {action} is parked for an operator: see `dockyard dead-letters list`",
         code="call-parked",
     )
 
@@ -89,6 +89,7 @@ class FailureRecorder:
             "operation": key.operation.value,
             "lease": lease,
             "error": message,
+            "is_final": isinstance(error, NotRepeatableError),
             "is_refusal": failure is None or isinstance(failure, ManualActionRequiredError),
             "seconds_since_success": None if succeeded_at is None else self._context.clock.monotonic() - succeeded_at,
             "ended_attempts": int(kind is not None),

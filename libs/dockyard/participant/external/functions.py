@@ -1,18 +1,21 @@
 """The functions that call an outside system, and what they receive."""
 
 import hashlib
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import InDoubtError, PendingError, UnknownContractError
+from dockyard.errors import InDoubtError, PendingError, UnknownContractError, check_timedelta
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import StoredResult
 from dockyard.execution.signatures import check_handler, decorator_name
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.commands import PrefetchFunction
+from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.plan import CallKind
 from dockyard.transaction import Transaction
 
@@ -22,6 +25,8 @@ Hook = Callable[[Transaction, T], Awaitable[None]]
 
 # An attempt lasts for the function's timeout and at most this long.
 ATTEMPT_MARGIN_SECONDS = 5.0
+# Many APIs forget an idempotency key after a day. A later attempt could take effect a second time.
+KEY_LIFETIME = timedelta(days=1)
 
 
 class ManualActionRequiredError(InDoubtError):
@@ -30,6 +35,12 @@ class ManualActionRequiredError(InDoubtError):
     Unlike other kinds of `InDoubtError`, it never counts as an outage, so the call is parked after
     `CALL_PARK_AFTER_SECONDS`. A `RejectedError` from a confirm, cancel or compensation is converted to this error.
     """
+
+
+class NotRepeatableError(ManualActionRequiredError):
+    """An error for a call that must not be repeated without an operator, and is therefore parked at once."""
+
+    default_code = "call-parked"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +57,7 @@ class ExternalCall:
         is_retry: True if an earlier attempt may have reached the outside system.
         coordinator: The service that decides the distributed transaction, and cancels a pending action after its
             timeout. Empty for a call from the service's own endpoint, and in a choreography that names no coordinator.
+        reference: In `poll` and `cancel_pending`, the `reference` of the action's first `PendingError`.
     """
 
     transaction_id: str
@@ -54,18 +66,20 @@ class ExternalCall:
     action_key: str
     is_retry: bool
     coordinator: str = ""
+    reference: str = ""
 
 
-def identify_call(command: ActionCommand, kind: CallKind, restarts: int, *, is_retry: bool) -> ExternalCall:
+def identify_call(call: UnfinishedCall) -> ExternalCall:
     """Return the identity of a command's call. A command needs at most one, besides cancelling a pending action."""
+    command = call.command
 
     def derive_key(operation: str) -> str:
         parts = (command.action.participant, command.transaction_id, command.step, operation)
         return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
 
-    operation = kind if kind is CallKind.CANCEL_PENDING else command.operation
-    key = derive_key(f"{operation}/{restarts}" if restarts else operation)
-    return ExternalCall(command.transaction_id, command.step, key, derive_key("do"), is_retry, command.coordinator)
+    operation = call.kind if call.kind is CallKind.CANCEL_PENDING else command.operation
+    key = derive_key(f"{operation}/{call.restarts}" if call.restarts else operation)
+    return ExternalCall(*command.step_key, key, derive_key("do"), call.attempted, command.coordinator, call.reference)
 
 
 class ExternalFunction(Generic[T]):
@@ -102,8 +116,8 @@ class ExternalFunction(Generic[T]):
 
 def decode_argument(command: ActionCommand, kind: CallKind, argument: bytes) -> Any:
     """Return the request or the result that a function of the given kind receives."""
-    takes_request = kind in {CallKind.EXECUTE, CallKind.TRY, CallKind.CANCEL_IN_DOUBT, CallKind.CANCEL_PENDING}
-    return (command.action.request_codec if takes_request else command.action.result_codec).receive(argument)
+    takes_result = kind in {CallKind.COMPENSATE, CallKind.CONFIRM, CallKind.CANCEL}
+    return (command.action.result_codec if takes_result else command.action.request_codec).receive(argument)
 
 
 @dataclass(slots=True)
@@ -117,6 +131,7 @@ class DeclaredFunctions:
         options: The timeout of the hooks, and whether they use group commit.
         find_purged_result: Rebuilds the action's result after its idempotency record was purged.
         concurrent_attempts: True if a call may be repeated while an earlier attempt may be in flight.
+        key_lifetime: How long after its first attempt a call may be repeated. None for no limit.
         prefetch: Loads the rows for the hooks of a group.
         on_pending: The hook that commits with the first pending answer.
     """
@@ -127,13 +142,29 @@ class DeclaredFunctions:
     options: HandlerOptions
     find_purged_result: Callable[[Transaction], Awaitable[StoredResult]]
     concurrent_attempts: bool
+    key_lifetime: timedelta | None
     prefetch: PrefetchFunction[tuple[str, str]] | None = None
     on_pending: Hook[PendingError] | None = None
+
+    def __post_init__(self) -> None:
+        if self.key_lifetime is not None:
+            check_timedelta("key_lifetime", self.key_lifetime)
 
     @property
     def attempt_seconds_max(self) -> float:
         """The time after which an attempt that has not ended is presumed to have crashed."""
         return self.timeout_seconds + ATTEMPT_MARGIN_SECONDS
+
+    @property
+    def lacks_poll(self) -> bool:
+        """True if the action could be polled only by repeating a request whose key expires."""
+        return self.key_lifetime is not None and CallKind.POLL not in self.by_kind
+
+    def key_seconds_left(self, call: UnfinishedCall) -> float:
+        """Return for how much longer a call may be repeated. A first attempt and a poll have no limit."""
+        if self.key_lifetime is None or call.kind is CallKind.POLL:
+            return math.inf
+        return self.key_lifetime.total_seconds() - call.key_age_seconds
 
     def get(self, kind: CallKind) -> ExternalFunction[Any]:
         """Return a function. Raises `UnknownContractError`, which is not stored, if it was not declared."""

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
 
+import msgspec
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
@@ -17,14 +18,14 @@ from dockyard.db.connection import Connection
 from dockyard.errors import WAIT_MAX, DockyardError, InDoubtError, PendingError, UnavailableError
 from dockyard.messaging.dead_letters import FORGET_CALL_FAILURES
 from dockyard.participant.external.call_table import UnfinishedCall
-from dockyard.participant.external.functions import DeclaredFunctions, ManualActionRequiredError
+from dockyard.participant.external.functions import DeclaredFunctions, ManualActionRequiredError, NotRepeatableError
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.termination import PAGE_SIZE, CoordinatorDirectory
 from dockyard.payloads import to_safe_text
 from dockyard.runtime.clock import wait_for_event
 from dockyard.telemetry.logs import get_logger
 
-# The keys and values of a pending answer's details, together.
+# A pending answer's reference, and the keys and values of its details, together.
 DETAILS_LENGTH_MAX = 4096
 # The longest time between two looks at the database, which find the work that another replica has left.
 CHECK_INTERVAL_SECONDS_MAX = 1.0
@@ -38,6 +39,8 @@ MARK_PENDING = text(
        SET pending_since = coalesce(pending_since, now()),
            pending_until = coalesce(pending_until, now() + make_interval(secs => :timeout_seconds)),
            pending_message = coalesce(pending_message, :message),
+           pending_details = coalesce(pending_details, :details),
+           reference = coalesce(nullif(reference, ''), :reference),
            open_attempts = greatest(open_attempts - 1, 0),
            leased_until = CASE failures WHEN 0 THEN leased_until ELSE now() END, {FORGET_CALL_FAILURES},
            poll_at = CASE
@@ -49,7 +52,7 @@ MARK_PENDING = text(
                                     least(greatest((now() - pending_since) / 2, '5 seconds'), '1 hour')))
            END
      WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')
-    RETURNING extract(epoch FROM pending_until - now())::float8
+    RETURNING extract(epoch FROM pending_until - now())::float8, pending_details
     """  # noqa: S608  # Only constants are interpolated.
 )
 REFRESH = text(
@@ -78,18 +81,23 @@ log = get_logger(__name__)
 
 def check_pending(functions: DeclaredFunctions, call: UnfinishedCall, answer: PendingError) -> None:
     """Raise `ManualActionRequiredError`, which leaves the call in doubt, if it cannot be recorded as pending."""
-    texts = [*answer.details, *answer.details.values()]
-    if call.kind is not CallKind.EXECUTE:
+    texts = [answer.reference, *answer.details, *answer.details.values()]
+    lacks_reference = CallKind.POLL in functions.by_kind and not (call.reference or answer.reference)
+    error_class = ManualActionRequiredError
+    if call.kind not in {CallKind.EXECUTE, CallKind.POLL}:
         problem = f"its {call.kind} function cannot be pending: return, or raise InDoubtError to be called again"
     elif not answer.timeout and not call.is_pending:
         problem = "the timeout is zero: pass the time that the outside system may take"
     elif any(to_safe_text(item, DETAILS_LENGTH_MAX) != item for item in texts) or (
         sum(map(len, texts)) > DETAILS_LENGTH_MAX
     ):
-        problem = f"the details must be strings without NUL, with at most {DETAILS_LENGTH_MAX} characters in total"
+        problem = f"the reference and details must be strings without NUL, of at most {DETAILS_LENGTH_MAX} characters"
+    elif functions.lacks_poll or lacks_reference:
+        error_class, decorator = NotRepeatableError, functions.decorator_name(CallKind.POLL)
+        problem = f"cannot be polled: pass the outside system's id as `reference`, and read its state in {decorator}"
     else:
         return
-    raise ManualActionRequiredError(f"{functions.action.name} raised PendingError, but {problem}")
+    raise error_class(f"{functions.action.name} raised PendingError, but {problem}")
 
 
 async def mark_pending(connection: Connection, call: UnfinishedCall, answer: PendingError) -> PendingError:
@@ -102,14 +110,19 @@ async def mark_pending(connection: Connection, call: UnfinishedCall, answer: Pen
         "transaction_id": call.command.transaction_id,
         "step": call.command.step,
         "message": message,
+        "details": msgspec.json.encode(dict(answer.details)),
+        "reference": answer.reference,
         "timeout_seconds": answer.timeout.total_seconds(),
         "poll_seconds": min(max(seconds, POLL_SECONDS_MIN), WAIT_MAX.total_seconds()) if seconds > 0 else None,
-        "refreshes": call.refreshes,
+        # A repeated creating request may have got its first response again, which is older than any refresh.
+        "refreshes": 0 if answer.reference and not call.reference else call.refreshes,
         "has_timed_out": call.has_timed_out,
     }
-    seconds_left = await connection.scalar(MARK_PENDING, values)
+    ((seconds_left, first_details),) = await connection.execute(MARK_PENDING, values)
+    # The caller may have missed the first answer.
+    details = {**msgspec.json.decode(first_details), **answer.details}
     time_left = timedelta(seconds=0 if call.has_timed_out else max(seconds_left, 0.001))
-    return PendingError(message, timeout=min(time_left, WAIT_MAX), details=answer.details)
+    return PendingError(message, timeout=min(time_left, WAIT_MAX), details=details)
 
 
 async def request_poll(connection: Connection, action: str, transaction_id: str, step: str) -> None:

@@ -22,6 +22,7 @@ class CallKind(StrEnum):
     CANCEL = "cancel"
     CANCEL_IN_DOUBT = "cancel-in-doubt"
     CANCEL_PENDING = "cancel-pending"
+    POLL = "poll"
 
 
 class ActionStatus(Enum):

@@ -20,9 +20,9 @@ from dockyard.http.json_bodies import StrictJsonRoute
 from dockyard.messaging.dead_letters import (
     FORGET_CALL_FAILURES,
     RECORD_CALL_ACTION,
+    DeadLetterActionIn,
     DeadLetterAuditEntryOut,
     MessageId,
-    RetryDeadLetterIn,
     record_action,
 )
 from dockyard.participant.external import call_table
@@ -48,13 +48,14 @@ LOCK_STARTED_CALL = text(
 RESTART_CALL = text(
     f"""
     UPDATE dockyard.external_calls
-       SET restarts = restarts + 1, attempted = false, leased_until = now(), {FORGET_CALL_FAILURES}
+       SET restarts = restarts + 1, attempted = false, first_attempted_at = NULL, leased_until = now(),
+           {FORGET_CALL_FAILURES}
      WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL
     """  # noqa: S608  # Only constants are interpolated.
 )
 
 
-class NoEffectIn(RetryDeadLetterIn):
+class NoEffectIn(DeadLetterActionIn):
     """A request body that states the outcome of an outside call, with evidence from the outside system."""
 
     evidence: Annotated[

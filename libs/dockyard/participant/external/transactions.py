@@ -167,7 +167,10 @@ class CallRecorder:
             return known
         if command.operation is Operation.UNDO and Operation.DO not in records.results and not records.calls:
             return await self._plan_after_purge(unit, command)
-        can_cancel_in_doubt = CallKind.CANCEL_IN_DOUBT in self._functions.by_kind
+        # A cancel by a key that the outside system has forgotten would succeed, and leave the hold in place.
+        can_cancel_in_doubt = CallKind.CANCEL_IN_DOUBT in self._functions.by_kind and all(
+            self._functions.key_seconds_left(call) > 0 for call in records.calls.values()
+        )
         action_result = records.results.get(Operation.DO)
         match decide(command.operation, command.mode, records.state, can_cancel_in_doubt=can_cancel_in_doubt):
             case RepeatCall():
@@ -185,7 +188,9 @@ class CallRecorder:
             case WaitFor(operation=operation, cancel_first=cancel_first):
                 blocker, is_retry = records.calls[operation], command.operation in records.calls
                 blocker.command.trace_context = command.trace_context
-                cancellation = UnfinishedCall(command, CallKind.CANCEL_PENDING, blocker.argument, is_retry)
+                cancellation = UnfinishedCall(
+                    command, CallKind.CANCEL_PENDING, blocker.argument, is_retry, reference=blocker.reference
+                )
                 is_parked = blocker.is_parked or (is_retry and records.calls[command.operation].is_parked)
                 return Waiting(blocker.command, blocker.is_pending, cancellation if cancel_first else None, is_parked)
             case NoCall.HOLD_NOT_FOUND:
