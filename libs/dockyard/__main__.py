@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 from importlib.util import find_spec
+from itertools import accumulate
 
 from dockyard.runtime.service_module import find_service_module
 
@@ -15,9 +16,9 @@ STARTUP_GC_THRESHOLD = 1_000_000
 def main() -> int:
     """Run or migrate the service that `PACKAGE.main` or a plain module declares, and return the exit code."""
     package = sys.argv[1] if len(sys.argv) > 1 else ""
-    parts = package.split(".")
-    if not (all(map(str.isidentifier, parts)) and find_spec(parts[0]) and find_spec(find_service_module(package))):
-        sys.stderr.write("usage: python -m dockyard PACKAGE [migrate | revision MESSAGE] (it runs PACKAGE.main)\n")
+    if not _is_service_package(package):
+        sys.stderr.write("usage: python -m dockyard PACKAGE [migrate | revision MESSAGE]\n")
+        sys.stderr.write("It runs the service in the module PACKAGE.main, which must be importable.\n")
         return 2
     if os.getpid() == 1:  # The first process of a container ignores a signal for which it has no handler yet.
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
@@ -25,6 +26,17 @@ def main() -> int:
     from dockyard.service import serve  # noqa: PLC0415  (the threshold must be set first)
 
     return serve.main(serve.load_definition(package), sys.argv[2:])
+
+
+def _is_service_package(package: str) -> bool:
+    parts = package.split(".")
+    # `find_spec` raises an error if a parent is missing.
+    names = accumulate(parts, "{}.{}".format)
+    return (
+        all(map(str.isidentifier, parts))
+        and all(map(find_spec, names))
+        and bool(find_spec(find_service_module(package)))
+    )
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from importlib import import_module
 from importlib.metadata import version
+from itertools import groupby
 from typing import Annotated, Any
 
 import typer
@@ -42,27 +43,45 @@ class NarrowTerminalHelpCommand(TyperCommand):
     """A Typer command class that prints plain-text help on narrow terminals, so that no word is truncated."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
-            self.rich_markup_mode = None
-        # Rich keeps a docstring's line breaks, so join the lines of each paragraph and let Rich wrap them.
-        self.help = re.sub(r"(?<=\S)\n(?=\S)", " ", self.help or "")
-        _hide_flag_types(self.get_params(ctx))
+        _prepare_help(self, ctx)
         super().format_help(ctx, formatter)
 
 
 class SubcommandHelpGroup(TyperGroup):
-    """A Typer group class for commands with subcommands, such as `dockyard tx`."""
+    """A Typer group class for commands with subcommands, such as `dockyard tx`. Without one, it prints its help."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        # Typer would raise an error whose message is the help.
+        if not args and self.no_args_is_help and not ctx.resilient_parsing:
+            typer.echo(ctx.get_help())
+            raise typer.Exit(EXIT_USAGE)
+        return super().parse_args(ctx, args)
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        _hide_flag_types(self.get_params(ctx))
+        _prepare_help(self, ctx)
         super().format_help(ctx, formatter)
 
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """Write the plain-text list of commands, in which Typer would omit the headings and truncate the summaries."""
+        shown = (command for command in self.commands.values() if not command.hidden)
+        for heading, commands in groupby(shown, lambda command: getattr(command, "rich_help_panel", None)):
+            with formatter.section(heading or "Commands"):
+                formatter.write_dl([(item.name, _unwrap(item.help).partition("\n")[0]) for item in commands])
 
-def _hide_flag_types(parameters: Sequence[object]) -> None:
-    """Remove the `<bool>` that Typer prints next to a flag, which suggests that the flag takes a value."""
-    for parameter in parameters:
+
+def _prepare_help(command: TyperCommand | TyperGroup, ctx: Any) -> None:
+    if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
+        command.rich_markup_mode = None
+    command.help = _unwrap(command.help)
+    # Typer prints `<bool>` next to a flag, which suggests that the flag takes a value.
+    for parameter in command.get_params(ctx):
         if isinstance(parameter, TyperOption) and parameter.is_flag:
             parameter.metavar = ""
+
+
+def _unwrap(docstring: str | None) -> str:
+    """Join the lines of each paragraph, because Rich keeps line breaks."""
+    return re.sub(r"(?<=\S)\n(?=\S)", " ", docstring or "")
 
 
 class LazyGroup(SubcommandHelpGroup):
@@ -73,7 +92,6 @@ class LazyGroup(SubcommandHelpGroup):
 
     def __init__(self, table: Mapping[str, Sequence[CliCommand]], **options: Any) -> None:
         super().__init__(**options)
-        self._table = table
         self._entries = {entry.name: entry for entries in table.values() for entry in entries}
         for heading, entries in table.items():
             for entry in entries:
@@ -89,17 +107,6 @@ class LazyGroup(SubcommandHelpGroup):
             command = self.commands[name] = _load(entry)
             if isinstance(command, LazyGroup):
                 command.load_all()
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
-            self.rich_markup_mode = None
-        super().format_help(ctx, formatter)
-
-    def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """Write the headings in plain-text help, where Typer ignores `rich_help_panel`."""
-        for heading, entries in self._table.items():
-            with formatter.section(heading):
-                formatter.write_dl([(entry.name, entry.summary) for entry in entries])
 
 
 def _load(entry: CliCommand) -> Any:
@@ -182,10 +189,10 @@ def main() -> None:
         code = exit_code(error)
         if has_json_flag(sys.argv[1:]):
             print_json_error(**error_to_dict(error))
-        elif not isinstance(error, typer.TyperException):
-            print_stderr(str(error))
-        elif error.format_message():
+        elif isinstance(error, typer.TyperException):
             _print_usage_error(error)
+        else:
+            print_stderr(str(error))
         sys.exit(code)
 
 
@@ -234,4 +241,5 @@ def _print_usage_error(error: typer.TyperException) -> None:
     if typer_context is not None:
         print_stderr(" ".join(typer_context.get_usage().split()))
         print_stderr(f"Try `{typer_context.command_path} --help`.")
-    print_stderr(error.format_message())
+    # Typer puts each choice of a missing argument on its own line.
+    print_stderr(error.format_message().replace("\n\t", " "))

@@ -149,7 +149,7 @@ def _health_notes(process: ProcessStatusReport) -> Iterator[str]:
 
 def fault(
     home: HomeOption,
-    kind: Annotated[Literal["kill", "freeze", "slow"], typer.Argument(metavar="FAULT", help="kill, freeze or slow.")],
+    kind: Annotated[Literal["kill", "freeze", "slow"], typer.Argument(metavar="FAULT", help="The fault to inject.")],
     process: Annotated[str, typer.Argument(help="A service, or one replica such as trips-2.")],
     seconds: Annotated[float, typer.Option(min=0, max=180, help="How long to freeze or slow the process.")] = 30.0,
     as_json: JsonOption = False,

@@ -43,7 +43,7 @@ def trace(
     which: Annotated[
         str | None,
         typer.Argument(
-            metavar="[ID]",
+            metavar="ID",
             help="Transaction id, the start of one, or a trace id from a log line. Defaults to the last transaction.",
         ),
     ] = None,

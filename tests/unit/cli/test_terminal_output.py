@@ -1,15 +1,19 @@
 """Tests of CLI output and help: data is escaped, and never interpreted as control codes or markup."""
 
+import gc
 import json
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from typer.core import TyperGroup
 
-from dockyard_cli.cli import create_app, has_json_flag, load_all_commands
+from dockyard_cli.cli import create_app, has_json_flag, load_all_commands, main
 from dockyard_cli.commands.table import BUILTIN_COMMANDS
 from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
 from dockyard_cli.options_and_output import exit_codes_help, print_result, print_stderr
@@ -69,24 +73,44 @@ def test_json_flag_is_ignored_after_a_double_dash() -> None:
     assert not has_json_flag(["order", "show", "--", "--json"])
 
 
-def iter_command_paths(group: Any, *prefix: str) -> Iterator[tuple[str, ...]]:
-    """Yield the words that invoke each CLI command and group under `group`, such as ("order", "show")."""
-    yield prefix
+def iter_commands(group: Any, *path: str) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yield each CLI command and group under `group`, after the words that invoke it, such as ("order", "show")."""
+    yield path, group
     for name, command in getattr(group, "commands", {}).items():
-        yield from iter_command_paths(command, *prefix, name)
+        yield from iter_commands(command, *path, name)
 
 
-def test_help_fits_80_columns_and_is_not_truncated(
+def test_every_help_and_usage_error_is_readable_at_80_columns(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-    app = create_app()
-    for command in iter_command_paths(load_all_commands()):
-        app([*command, "--help"], standalone_mode=False)
-        output = capsys.readouterr().out
-        assert "Usage: " in output
-        assert re.findall(r"\S*\w…", output) == [], output
-        assert max(map(len, output.splitlines())) <= 80, output
+
+    def run(exit_code: int, *arguments: str) -> str:
+        monkeypatch.setattr(sys, "argv", ["dockyard", *arguments])
+        with pytest.raises(SystemExit, match=str(exit_code)):
+            main()
+        output = "".join(capsys.readouterr())
+        assert output.startswith("Usage: ") and output.count("Usage: ") == 1, output
+        # Escaped line breaks, truncated words or summaries, and doubled brackets.
+        assert re.findall(r"\\[nt]|\w…|[a-z]\.\.\.$|\[\[", output, re.MULTILINE) == [], output
+        return output
+
+    thresholds = gc.get_threshold()
+    for path, command in iter_commands(load_all_commands()):
+        help_text = run(0, *path, "--help")
+        assert max(map(len, help_text.splitlines())) <= 80, help_text
+        assert "No such option: --unknown" in run(2, *path, "--unknown")
+        if isinstance(command, TyperGroup):
+            assert run(2, *path) == help_text
+        elif any(parameter.required for parameter in command.params):
+            assert "Missing " in run(2, *path)
+    gc.set_threshold(*thresholds)
+
+
+@pytest.mark.parametrize("arguments", [[], ["--help"], ["missing"], ["order.missing"], ["order.missing.too"]])
+def test_the_service_runner_prints_its_usage_instead_of_a_traceback(arguments: list[str]) -> None:
+    result = subprocess.run([sys.executable, "-m", "dockyard", *arguments], capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stderr[:25]) == (2, "usage: python -m dockyard")
 
 
 @pytest.mark.parametrize("command", [[], ["up"], ["tx"], ["order", "place"]])
