@@ -1,6 +1,7 @@
 """PostgreSQL connections through asyncpg, from the libpq URLs that `psql` and hosting providers use."""
 
 import asyncio
+import ssl
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -175,12 +176,16 @@ def describe_connect_error(error: BaseException) -> str:
     return " ".join(str(error).split()) or type(error).__name__
 
 
+def is_unreachable(error: BaseException) -> bool:
+    """Return whether a connection attempt failed because no server responded, and not in the TLS handshake or later."""
+    # asyncpg raises a plain `ConnectionError` if the server refuses TLS.
+    return isinstance(error, OSError) and not isinstance(error, ssl.SSLError) and type(error) is not ConnectionError
+
+
 def explain_connect_error(url: str, error: BaseException) -> StartupError:
     """Return the error with which a process stops if it cannot connect to its database."""
-    return StartupError(
-        f"cannot connect to database {database_name(url)} ({describe_connect_error(error)});"
-        " check the database URL and that the server is running"
-    )
+    advice = "check the database URL" + (" and that the server is running" if is_unreachable(error) else "")
+    return StartupError(f"cannot connect to database {database_name(url)} ({describe_connect_error(error)}); {advice}")
 
 
 def database_name(url: str) -> str:

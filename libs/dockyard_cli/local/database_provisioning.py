@@ -8,7 +8,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 import asyncpg
 
 from dockyard.db.migration_runner import acquire_migration_lock
-from dockyard.db.postgres import CONNECT_ERRORS, connect, describe_connect_error
+from dockyard.db.postgres import CONNECT_ERRORS, connect, describe_connect_error, is_unreachable
 from dockyard.db.roles import build_grant_statement, read_role
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.urls import MALFORMED_URL_MESSAGE, is_parseable_url
@@ -28,6 +28,7 @@ PRIVILEGE_ERROR = asyncpg.InsufficientPrivilegeError
 DEFAULT_HINT = "correct or unset DOCKYARD_POSTGRES_URL"
 # PostgreSQL truncates longer names.
 NAME_LENGTH_MAX = 63
+HAS_ROLE_AND_DATABASE = "SELECT true FROM pg_roles JOIN pg_database ON datname = rolname WHERE rolname = $1::text::name"
 IS_OWNED_BY = "SELECT pg_get_userbyid(datdba) = ANY($2::text[]::name[]) FROM pg_database WHERE datname = $1"
 # The owner must be able to create in a schema before it gets the objects in it. Before PostgreSQL 15, every role
 # may create tables in `public`.
@@ -62,6 +63,10 @@ GRANT_READ_SQL = """
     ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO {reader};
     ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO {reader}
 """
+
+
+class _LoginRefusedError(HostEnvironmentError):
+    """The refusal of a login by a server or a connection pooler that is running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,18 +111,18 @@ async def provision_databases(
     for spec in specs:
         if any(other.name == spec.owner[:NAME_LENGTH_MAX] for other in specs):
             raise HostEnvironmentError(f"the owner of {spec.name} would have the name of a service's role: rename one")
-    urls = {spec.service: await _provision(admin_url, spec, hint) for spec in specs}
-    if unusable := sorted(name for name, found in urls.items() if not found.service):
-        raise HostEnvironmentError(
-            f"the databases of {', '.join(unusable)} exist but cannot be used with {_describe_server(admin_url)}: "
-            f"drop them, or {hint} to connect as their owner"
-        )
-    return urls
+    return {spec.service: await _provision(admin_url, spec, hint) for spec in specs}
 
 
 async def _provision(admin_url: str, spec: DatabaseSpec, hint: str) -> DatabaseUrls:
     """Create what a service's database lacks, and return those of its URLs that work."""
-    urls = await _find_working_urls(admin_url, spec, hint)
+    urls = DatabaseUrls("")
+    # A login must not be the test: after one has failed, PgBouncer refuses that role for 15 seconds.
+    async with admin_connection(admin_url, hint) as connection:
+        exists = await connection.fetchval(HAS_ROLE_AND_DATABASE, spec.name)
+    if exists:
+        with suppress(_LoginRefusedError):
+            urls = await _find_working_urls(admin_url, spec, hint)
     if urls.service and (urls.owner or not spec.owner_password):
         return urls
     async with admin_connection(admin_url, hint) as connection:
@@ -128,7 +133,8 @@ async def _provision(admin_url: str, spec: DatabaseSpec, hint: str) -> DatabaseU
                 return urls
             await _create_database(connection, admin_url, spec.name, "")
             url = _with_database(admin_url, spec.name)
-            return DatabaseUrls(url if await can_connect(url, hint) else "")
+            async with admin_connection(url, hint):
+                return DatabaseUrls(url)
         has_owner = bool(spec.owner_password) and await _create_role(connection, spec.owner, spec.owner_password)
         await _create_database(connection, admin_url, spec.name, spec.owner if has_owner else spec.name)
         is_ours = await connection.fetchval(IS_OWNED_BY, spec.name, [spec.name, spec.owner])
@@ -142,11 +148,9 @@ async def _find_working_urls(admin_url: str, spec: DatabaseSpec, hint: str) -> D
     owner_url = build_database_url(admin_url, spec.name, spec.owner, spec.owner_password)
     try:
         role = await read_role(url)
-    except NOT_PROVISIONED_ERRORS:
-        return DatabaseUrls("")
     except CONNECT_ERRORS as error:
-        raise _unreachable_error(admin_url, error, hint) from None
-    has_owner = spec.owner_password and not role.is_owner and await can_connect(owner_url, hint, admin_url)
+        raise _explain_connect_error(url, error, hint) from None
+    has_owner = spec.owner_password and not role.is_owner and await can_connect(owner_url, hint)
     return DatabaseUrls(url, owner_url if has_owner else "")
 
 
@@ -167,19 +171,18 @@ async def _transfer_ownership(admin_url: str, spec: DatabaseSpec, hint: str) -> 
             await SystemClock().sleep(TRANSFER_RETRY_DELAY_SECONDS)
 
 
-async def can_connect(url: str, hint: str = DEFAULT_HINT, admin_url: str = "") -> bool:
+async def can_connect(url: str, hint: str = DEFAULT_HINT) -> bool:
     """Return whether the role in a PostgreSQL URL can connect to the URL's database.
 
     Raises:
-        HostEnvironmentError: If the server is unreachable. The message names the host and user of `admin_url`, or of
-            `url` if `admin_url` is empty.
+        HostEnvironmentError: If the server is unreachable, or a connection pooler refuses the login.
     """
     try:
         connection = await connect(url)
     except NOT_PROVISIONED_ERRORS:
         return False
     except CONNECT_ERRORS as error:
-        raise _unreachable_error(admin_url or url, error, hint) from None
+        raise _explain_connect_error(url, error, hint) from None
     await connection.close()
     return True
 
@@ -194,7 +197,7 @@ async def admin_connection(admin_url: str, hint: str) -> "AsyncIterator[asyncpg.
     try:
         connection = await connect(admin_url)
     except CONNECT_ERRORS as error:
-        raise _unreachable_error(admin_url, error, hint) from None
+        raise _explain_connect_error(admin_url, error, hint) from None
     try:
         yield connection
     finally:
@@ -261,10 +264,17 @@ def _describe_server(url: str) -> str:
     return f"PostgreSQL at {parts.netloc.rpartition('@')[2]} (user {parts.username})"
 
 
-def _unreachable_error(url: str, error: BaseException, hint: str) -> HostEnvironmentError:
-    return HostEnvironmentError(
-        f"cannot connect to {_describe_server(url)}: {describe_connect_error(error)}; start it, or {hint}"
-    )
+def _explain_connect_error(url: str, error: BaseException, hint: str) -> HostEnvironmentError:
+    """Return an error with the reason why a connection failed, and the remedy that fits it."""
+    problem = f"cannot connect to {_describe_server(url)}: {describe_connect_error(error)}"
+    # PgBouncer gives all its errors this code.
+    if isinstance(error, asyncpg.ProtocolViolationError):
+        return _LoginRefusedError(f"{problem}; check that PgBouncer reaches the server and knows this user's password")
+    if isinstance(error, PRIVILEGE_ERROR):
+        return _LoginRefusedError(f"{problem}; grant it, or drop the database if it is unused, or {hint}")
+    if isinstance(error, NOT_PROVISIONED_ERRORS):
+        return _LoginRefusedError(f"{problem}; {hint}")
+    return HostEnvironmentError(f"{problem}; start it, or {hint}" if is_unreachable(error) else f"{problem}; {hint}")
 
 
 @dataclass(frozen=True, slots=True)

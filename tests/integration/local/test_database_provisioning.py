@@ -13,6 +13,7 @@ import pytest_asyncio
 from dockyard.db.schema import migrate
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
+from tests.pgbouncer import pgbouncer
 
 MIGRATION = """
 from alembic import op
@@ -146,5 +147,36 @@ async def test_wrong_password_raises_a_clear_error(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
     wrong_url = build_database_url(postgres_server, "postgres", "unknown_role", "hidden")
-    with pytest.raises(HostEnvironmentError, match="password authentication failed"):
+    with pytest.raises(HostEnvironmentError, match=r"unknown_role.*password authentication failed") as raised:
         await provision_databases(wrong_url, specs)
+    assert "start it" not in str(raised.value)
+
+
+async def test_the_first_start_works_through_pgbouncer(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec], server_directory: Path
+) -> None:
+    (spec,) = specs
+    passwords = {spec.name: spec.password, spec.owner: spec.owner_password}
+    async with pgbouncer(postgres_server, "session", server_directory, passwords) as url:
+        urls = await provision_databases(url, specs)
+
+        assert await fetch_value(urls["lamps"].owner, "SELECT current_user::text") == spec.owner
+        assert await provision_databases(url, specs) == urls
+
+
+async def test_a_role_that_pgbouncer_does_not_know_is_named(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec], server_directory: Path
+) -> None:
+    (spec,) = specs
+    async with pgbouncer(postgres_server, "session", server_directory, {spec.name: spec.password}) as url:
+        with pytest.raises(HostEnvironmentError, match=rf"user {spec.owner}\).*PgBouncer"):
+            await provision_databases(url, specs)
+
+
+async def test_a_database_of_another_owner_is_reported_with_the_servers_reason(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+) -> None:
+    await admin.execute(f"CREATE DATABASE {specs[0].name}")
+    await admin.execute(f"REVOKE ALL ON DATABASE {specs[0].name} FROM PUBLIC")
+    with pytest.raises(HostEnvironmentError, match=f"permission denied for database .{specs[0].name}"):
+        await provision_databases(postgres_server, specs)

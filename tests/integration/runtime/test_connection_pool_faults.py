@@ -1,11 +1,9 @@
 """Tests of the connection pool with stale connections, failovers, unusual server settings and PgBouncer."""
 
 import asyncio
-import shutil
 import socket
-import subprocess
-from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -16,12 +14,10 @@ from sqlalchemy import text
 from dockyard.db import database as databases
 from dockyard.db.database import Database
 from dockyard.errors import StartupError, UnavailableError
-from dockyard_cli.local.child_process import server_user
-from dockyard_cli.local.ports import free_port
 from lab.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
-from tests.waiting import until
+from tests.pgbouncer import pgbouncer
 
 BACKEND = text("SELECT pg_backend_pid()")
 WRITE = text("CREATE TABLE IF NOT EXISTS lamps ()")
@@ -190,52 +186,22 @@ async def test_an_unusable_url_stops_start_up_with_the_reason(
             await database.check_server()
 
 
-@contextmanager
-def pgbouncer(url: str, mode: str, directory: Path) -> Iterator[str]:
-    """Run PgBouncer in pool mode `mode` in front of PostgreSQL, and yield a database URL that goes through it.
-
-    The test is skipped if PgBouncer is not installed.
-    """
-    program = shutil.which("pgbouncer")
-    if program is None:
-        pytest.skip("PgBouncer is not installed")
-    server, port, account = urlsplit(url), free_port(), server_user()
-    users, configuration = directory / f"{mode}.users", directory / f"{mode}.ini"
-    users.write_text(f'"{server.username}" "{server.password}"\n')
-    configuration.write_text(
-        f"[databases]\n* = host={server.hostname} port={server.port}\n"
-        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
-        f"auth_type = trust\nauth_file = {users}\npool_mode = {mode}\n"
-    )
-    with subprocess.Popen([program, configuration], user=account.uid if account else None) as process:
-        try:
-            yield with_address(url, f"127.0.0.1:{port}")
-        finally:
-            process.kill()
-
-
-async def is_reachable(url: str) -> bool:
-    try:
-        await (await asyncpg.connect(url)).close()
-    except OSError:
-        return False
-    return True
-
-
 async def test_pgbouncer_in_session_mode_keeps_timeouts(make_database: DatabaseFactory, server_directory: Path) -> None:
-    with pgbouncer(await make_database("pooled"), "session", server_directory) as url:
-        await until(lambda: is_reachable(url))
-        async with open_database(url) as database:
-            await database.check_server()
-            async with database.transaction() as connection:
-                assert await connection.scalar(text("SHOW lock_timeout")) == "4s"
+    async with (
+        pgbouncer(await make_database("pooled"), "session", server_directory) as url,
+        open_database(url) as database,
+    ):
+        await database.check_server()
+        async with database.transaction() as connection:
+            assert await connection.scalar(text("SHOW lock_timeout")) == "4s"
 
 
 async def test_pgbouncer_in_transaction_mode_is_rejected(
     make_database: DatabaseFactory, server_directory: Path
 ) -> None:
-    with pgbouncer(await make_database("pooled"), "transaction", server_directory) as url:
-        await until(lambda: is_reachable(url))
-        async with open_database(url) as database:
-            with pytest.raises(StartupError, match="set pool_mode = session"):
-                await database.check_server()
+    async with (
+        pgbouncer(await make_database("pooled"), "transaction", server_directory) as url,
+        open_database(url) as database,
+    ):
+        with pytest.raises(StartupError, match="set pool_mode = session"):
+            await database.check_server()
