@@ -62,7 +62,7 @@ class Base(DeclarativeBase):
 
 
 class Balance(Base):
-    """What a seller has received for an order, less the refunds."""
+    """The amount that a seller has received for an order, less the refunds."""
 
     __tablename__ = "balances"
     order_id: Mapped[str] = mapped_column(primary_key=True)

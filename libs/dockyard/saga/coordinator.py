@@ -113,7 +113,7 @@ class Coordinator:
             tx: The transaction that stores the saga together with the caller's other writes.
             saga: One of the sagas that were passed to `Service.coordinator`.
             saga_id: A transaction id from `tx.new_id`. A later saga of the same distributed transaction adds a suffix,
-                as in `f"{order_id}/refund-2"`, and has its own effects. Repeating a start has no effect. The commit
+                as in `f"{trip_id}/refund-2"`, and has its own effects. Repeating a start has no effect. The commit
                 fails with `ConflictError` if the id belongs to another saga, or to one with another input.
             saga_input: The value that the steps get as `run.input`.
 

@@ -24,7 +24,7 @@ DECLARED_NAME_LENGTH_MAX = 59
 
 
 def step_key(name: str, saga_id: str) -> str:
-    """Return the key of a saga's step: `pay` in the saga `ord_1`, and `pay.refund-2` in the saga `ord_1/refund-2`.
+    """Return the key of a saga's step: `pay` in the saga `ID`, and `pay.refund-2` in the saga `ID/refund-2`.
 
     Together with the transaction id it names one effect, so two sagas never share one. The first saga's key is also
     the one that a choreography uses. No name or suffix has a dot or a colon, so different steps have different keys.
