@@ -32,7 +32,8 @@ class _ConnectionWriter:
     write: Callable[[Connection, list[Any]], Awaitable[None]]
 
     async def __call__(self, unit: UnitOfWork, items: list[Any]) -> None:
-        await self.write(unit.connection, items)
+        with unit.connection.guard.inside():
+            await self.write(unit.connection, items)
 
 
 class Transaction:
@@ -40,6 +41,10 @@ class Transaction:
 
     The framework commits after the handler returns, and discards the handler's writes if it raises. An invocation
     that did not commit may run again, so a handler should have no effect outside the transaction.
+
+    Until the transaction ends, its code and the tasks that it starts cannot await a command or an action, open another
+    transaction, write on another connection, or wait for a saga, an aggregate or a projection. Such a call raises
+    `RuntimeError`, and the transaction fails even if that error is caught.
 
     Attributes:
         id: In an action or saga step, the id of the distributed transaction. In a subscription, the event's key. In a

@@ -31,7 +31,7 @@ from msgspec.structs import replace
 from cart.domain import Cart
 from cart.service import CartSettings
 from cart.store import SUMMARY_RETENTION_FACTOR, CartKey, Consistency, check_cart_count
-from dockyard import InDoubtError, StartupError, UnavailableError
+from dockyard import InDoubtError, StartupError, Transaction, UnavailableError
 
 # A read that finds more rows than this replaces them with their merge.
 ROWS_MAX = 8
@@ -76,7 +76,7 @@ class CassandraCartStore:
         await self.save(key, cart, consistency)
         return cart
 
-    async def delete_customer(self, customer_id: str) -> None:
+    async def delete_customer(self, tx: Transaction, customer_id: str) -> None:
         # Tombstones are kept only briefly, so a replica that missed the deletion would bring the cart back.
         for cart_id in {row.cart_id for row in await self._read(SELECT_CART_IDS, [customer_id], Consistency.ALL)}:
             try:

@@ -113,6 +113,6 @@ service.publishes(ERASURES)
 
 @service.subscribe(ERASURES, CartErasureRequested)
 async def erase_carts(tx: Transaction, event: CartErasureRequested) -> None:
-    """Delete a customer's carts. The store does not use `tx`, but the deletion can be repeated."""
-    await store().delete_customer(event.customer_id)
+    """Delete a customer's carts. Cassandra cannot join `tx`, but its deletion can be repeated."""
+    await store().delete_customer(tx, event.customer_id)
     tx.publish(ERASURES, CartsErased())

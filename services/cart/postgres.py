@@ -57,9 +57,8 @@ class PostgresCartStore:
             row.state, row.edited_at, row.is_expired = msgspec.to_builtins(cart), tx.now, False
         return cart
 
-    async def delete_customer(self, customer_id: str) -> None:
-        async with service.transaction() as tx:
-            await tx.session.execute(delete(CartRow).where(CartRow.customer_id == customer_id))
+    async def delete_customer(self, tx: Transaction, customer_id: str) -> None:
+        await tx.session.execute(delete(CartRow).where(CartRow.customer_id == customer_id))
 
 
 async def purge_carts() -> AsyncGenerator[int, None]:

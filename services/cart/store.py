@@ -5,7 +5,7 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from cart.domain import Cart
-from dockyard import ConflictError
+from dockyard import ConflictError, Transaction
 
 # The summary of an expired cart is kept for this many times `cart_retention_days` after the last edit.
 SUMMARY_RETENTION_FACTOR = 12
@@ -52,8 +52,11 @@ class CartStore(Protocol):
             ConflictError: If the cart is new or has expired, and the customer has `carts_per_customer_max` others.
         """
 
-    async def delete_customer(self, customer_id: str) -> None:
-        """Delete all carts of a customer from all replicas, including the summaries of expired ones."""
+    async def delete_customer(self, tx: Transaction, customer_id: str) -> None:
+        """Delete all carts of a customer from all replicas, including the summaries of expired ones.
+
+        A store in the service's own database deletes them in `tx`.
+        """
 
 
 def check_cart_count(count: int, count_max: int) -> None:

@@ -1,6 +1,7 @@
-"""The conformance suite for stores of carts. Subclass `CartStoreConformance`, and provide two fixtures.
+"""The conformance suite for stores of carts. Subclass `CartStoreConformance`, and provide three fixtures.
 
 `store` allows `CARTS_MAX` carts per customer. `abandon` lets the retention period of a cart's saves pass.
+`delete_customer` calls the store's method in a transaction.
 """
 
 import asyncio
@@ -15,6 +16,7 @@ from cart.store import CartKey, CartStore, Consistency
 from dockyard import ConflictError
 
 Abandon = Callable[[CartKey], Awaitable[None]]
+DeleteCustomer = Callable[[str], Awaitable[None]]
 
 CARTS_MAX = 3
 QUORUM, ALL = Consistency.QUORUM, Consistency.ALL
@@ -106,13 +108,13 @@ class CartStoreConformance:
             await store.update(keys[0], WITH_LAMP.merge, ALL)
 
     async def test_deleting_a_customer_leaves_nothing_and_spares_others(
-        self, store: CartStore, key: CartKey, abandon: Abandon
+        self, store: CartStore, key: CartKey, abandon: Abandon, delete_customer: DeleteCustomer
     ) -> None:
         expired, others = key._replace(cart_id="expired"), key._replace(customer_id=f"{key.customer_id}-2")
         for saved in (key, expired, others):
             await store.update(saved, WITH_LAMP.merge, QUORUM)
         await abandon(expired)
         for _ in range(2):
-            await store.delete_customer(key.customer_id)
+            await delete_customer(key.customer_id)
             carts = [await store.load(saved, ALL) for saved in (key, expired, others)]
             assert carts == [Cart(), Cart(), WITH_LAMP]

@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import cast
 
 import msgspec
 import pytest
@@ -11,11 +13,11 @@ from cart.cassandra import ROWS_MAX, CassandraCartStore, open_store
 from cart.domain import Cart, Edit
 from cart.service import CartSettings
 from cart.store import CartKey, CartStore, Consistency
-from dockyard import InDoubtError, UnavailableError
+from dockyard import InDoubtError, Transaction, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from lab.drill.cassandra_cluster import CassandraCluster, CassandraNode, run_cassandra
-from tests.conformance.cart_store import CARTS_MAX, QUORUM, WITH_LAMP, Abandon, CartStoreConformance
+from tests.conformance.cart_store import CARTS_MAX, QUORUM, WITH_LAMP, Abandon, CartStoreConformance, DeleteCustomer
 
 ONE, ALL = Consistency.ONE, Consistency.ALL
 WITH_MUG = Cart().apply([Edit("laptop", {}, "mug", 1)])
@@ -42,6 +44,11 @@ def cluster() -> Iterator[CassandraCluster]:
 async def store(cluster: CassandraCluster) -> AsyncIterator[CartStore]:
     async with connect(cluster.nodes[0], pinned=False) as store:
         yield store
+
+
+@pytest.fixture
+def delete_customer(store: CartStore) -> DeleteCustomer:
+    return partial(store.delete_customer, cast(Transaction, None))  # Cassandra does not use it.
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from cart.handlers import store as open_store
 from cart.main import service
 from cart.store import CartKey, CartStore
-from tests.conformance.cart_store import ALL, CARTS_MAX, WITH_LAMP, Abandon, CartStoreConformance
+from tests.conformance.cart_store import ALL, CARTS_MAX, WITH_LAMP, Abandon, CartStoreConformance, DeleteCustomer
 from tests.conftest import DatabaseFactory
 from tests.running_service import RunningService, describe, run_service, together
 from tests.waiting import until
@@ -46,6 +46,14 @@ class TestPostgres(CartStoreConformance):
     @pytest.fixture
     def abandon(self, running: RunningService) -> Abandon:
         return partial(age, running, days=30)
+
+    @pytest.fixture
+    def delete_customer(self, store: CartStore) -> DeleteCustomer:
+        async def delete(customer_id: str) -> None:
+            async with service.transaction() as tx:
+                await store.delete_customer(tx, customer_id)
+
+        return delete
 
     async def test_concurrent_new_carts_stop_exactly_at_the_limit(self, store: CartStore, key: CartKey) -> None:
         keys = [key._replace(cart_id=str(number)) for number in range(8)]

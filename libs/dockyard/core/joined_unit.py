@@ -8,13 +8,14 @@ setting, which PostgreSQL rolls back together with their writes.
 """
 
 import secrets
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from weakref import WeakSet
+from weakref import WeakSet, WeakValueDictionary
 
 from sqlalchemy import Engine, event, text
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
-from sqlalchemy.orm import Session, SessionTransaction
+from sqlalchemy.orm import ORMExecuteState, Session, SessionTransaction, make_transient, make_transient_to_detached
+from sqlalchemy.orm.attributes import instance_state
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
@@ -32,6 +33,8 @@ COUNT_UNIT = text(
            CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END
     """
 )
+# Not `session.begin_nested()`, which fires the application's listeners, such as `after_commit` and `after_rollback`.
+SAVEPOINT, RELEASE, ROLL_BACK = (text(f"{verb} SAVEPOINT dockyard_unit") for verb in ("", "RELEASE", "ROLLBACK TO"))
 TRY_LOCK = text("SELECT pg_try_advisory_xact_lock(:key)")
 SELECT_SEARCH_PATH = text("SELECT array_to_string(current_schemas(false), ',')")
 # The table that each unqualified name stands for. An application may have an `alembic_version` in each of its schemas.
@@ -63,16 +66,18 @@ async def join_session(context: ServiceContext, session: AsyncSession) -> AsyncI
     if listener.is_in_block:
         raise RuntimeError(f"this session is already in {BLOCK}: pass that block's `tx` on")
     unit = UnitOfWork(context, connection)
-    async with session.begin_nested():
-        await session.connection()  # Sends the SAVEPOINT.
-        number, search_path, _ = (await connection.execute(COUNT_UNIT)).one()
-        await checks.check_search_path(search_path, connection)
-        listener.add(number, unit, connection)
-        guard = _BlockGuard(session.sync_session, unit, connection)
-        with guard.watching(listener):
+    block = _Block(pooled, unit, connection)
+    await connection.execute(SAVEPOINT)
+    try:
+        with block.watching(listener):
+            number, search_path, _ = (await connection.execute(COUNT_UNIT)).one()
+            await checks.check_search_path(search_path, connection)
+            listener.add(number, unit, connection)
             yield unit
-            if guard.has_writes_to_send():
-                await unit.flush()
+            await block.finish()
+    except BaseException:
+        await block.roll_back()
+        raise
 
 
 async def _get_connection(session: object) -> AsyncConnection:
@@ -198,52 +203,72 @@ class _CommitListener:
             self._units, self._connection, self._committing_count = {}, None, 0
 
 
-class _BlockGuard:
-    """The listener that keeps the application from committing or rolling back only a part of an open unit."""
+class _Block:
+    """The savepoint of an open unit. It keeps the application from committing or rolling back only a part of it."""
 
-    def __init__(self, session: Session, unit: UnitOfWork, connection: JoinedConnection) -> None:
-        self._session = session
+    def __init__(self, pooled: AsyncConnection, unit: UnitOfWork, connection: JoinedConnection) -> None:
+        self._session = connection.session.sync_session
+        self._pooled = pooled
         self._unit = unit
         self._connection = connection
-        self._savepoint = session.get_nested_transaction()
+        self._enclosing = self._session.get_nested_transaction() or self._session.get_transaction()
         # The number of items that the unit had buffered when each savepoint within the block began.
         self._counts: dict[SessionTransaction, int] = {}
-        self._is_partly_rolled_back = False
+        self._is_partly_rolled_back = self._has_savepoint_ended = False
+        self._changes = _SessionChanges(self._session)
 
     @contextmanager
     def watching(self, listener: _CommitListener) -> Iterator[None]:
         """Watch the session during the block, and close the unit afterwards."""
-        handlers: dict[str, Callable[..., None]] = {
-            "before_commit": self._before_commit,
-            "after_transaction_create": self._on_begin,
-            "after_soft_rollback": self._on_rollback,
-            "after_transaction_end": self._on_end,
-        }
-        for name, handler in handlers.items():
-            event.listen(self._session, name, handler)
+        handlers: list[tuple[object, str, Callable[..., None]]] = [
+            (self._pooled.sync_connection, "before_cursor_execute", self._before_statement),
+            (self._session, "before_commit", self._before_commit),
+            (self._session, "after_transaction_create", self._on_begin),
+            (self._session, "after_soft_rollback", self._on_rollback),
+            (self._session, "after_transaction_end", self._on_end),
+            *((self._session, name, handler) for name, handler in self._changes.listeners.items()),
+        ]
+        for handler in handlers:
+            event.listen(*handler)
         listener.is_in_block = True
         try:
             yield
         finally:
             listener.is_in_block = False
             self._close()
-            for name, handler in handlers.items():
-                event.remove(self._session, name, handler)
+            for handler in handlers:
+                event.remove(*handler)
 
-    def has_writes_to_send(self) -> bool:
-        """Return False if the application has rolled back the whole unit. Raises `RuntimeError` if only a part."""
-        if self._unit.is_closed:
-            return False
+    async def finish(self) -> None:
+        """Send the unit's writes, unless the application has rolled it back. Raises `RuntimeError` if only a part."""
+        if self._has_savepoint_ended:
+            return
         if not self._session.is_active:
             raise RuntimeError(f"a flush has failed in {BLOCK}: let its error leave the block")
         if not self._connection.is_in_transaction:  # The writes would commit by themselves.
             raise RuntimeError(f"the transaction has ended in {BLOCK}: commit or roll back after it")
         if self._is_partly_rolled_back:
             raise RuntimeError(f"`tx` was used in a savepoint that was rolled back: put {BLOCK} inside that savepoint")
-        return True
+        await self._unit.flush()
+        await self._connection.session.flush()
+        self._connection.guard.raise_refusal()
+        self._close()
+        await self._pooled.execute(RELEASE)
+
+    async def roll_back(self) -> None:
+        """Undo the block in the database and in the session, unless the enclosing transaction has been undone."""
+        if self._has_savepoint_ended or not self._session.is_active:
+            return
+        if self._connection.is_in_transaction and not self._pooled.invalidated:
+            await self._pooled.execute(ROLL_BACK)
+            self._changes.undo()
+            await self._pooled.execute(RELEASE)
+
+    def _before_statement(self, _connection: object, _cursor: object, statement: str, *_: object) -> None:
+        self._connection.guard.check_statement(statement)
 
     def _before_commit(self, session: Session) -> None:
-        if not self._unit.is_closed and session.get_nested_transaction() is self._savepoint:
+        if not self._unit.is_closed and session.get_nested_transaction() not in self._counts:
             raise RuntimeError(f"the session cannot commit inside {BLOCK}: commit after it")
 
     def _on_begin(self, _session: Session, transaction: SessionTransaction) -> None:
@@ -254,9 +279,49 @@ class _BlockGuard:
             self._is_partly_rolled_back = True
 
     def _on_end(self, _session: Session, transaction: SessionTransaction) -> None:
-        if transaction is self._savepoint:
+        if transaction is self._enclosing:
+            self._has_savepoint_ended = True
             self._close()
 
     def _close(self) -> None:
-        self._unit.is_closed = True
-        self._connection.release()
+        """Refuse further use of the unit, because its connection may return to the application's pool."""
+        self._unit.is_closed = self._connection.guard.has_ended = True
+
+
+class _SessionChanges:
+    """The objects that a session has changed since a savepoint that it does not know. It does not keep them alive."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._inserted: WeakValueDictionary[int, object] = WeakValueDictionary()
+        self._changed: WeakValueDictionary[int, object] = WeakValueDictionary()
+        self.listeners: dict[str, Callable[..., None]] = {
+            "pending_to_persistent": lambda _, instance: self._inserted.update({id(instance): instance}),
+            "persistent_to_deleted": lambda _, instance: self._note([instance]),
+            "after_flush": lambda *_: self._note(session.dirty),
+            "do_orm_execute": self._on_execute,
+        }
+
+    def undo(self) -> None:
+        """Remove the new objects, bring the deleted ones back and expire the changed ones, as a rollback does."""
+        session = self._session
+        self._note([*session.dirty, *session.deleted])
+        for instance in self._inserted.values():
+            make_transient(instance)
+        stored = [instance for instance in self._changed.values() if instance_state(instance).has_identity]
+        for instance in stored:
+            if instance_state(instance).deleted:
+                make_transient(instance)
+                make_transient_to_detached(instance)
+        session.add_all(stored)
+        for instance in stored:
+            session.expire(instance)
+        for instance in session.new:
+            make_transient(instance)
+
+    def _note(self, changed: Iterable[object]) -> None:
+        self._changed.update((id(instance), instance) for instance in changed)
+
+    def _on_execute(self, state: ORMExecuteState) -> None:
+        if state.is_update and (mapper := state.bind_mapper):
+            self._note(instance for instance in self._session if isinstance(instance, mapper.class_))

@@ -16,6 +16,7 @@ from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
 from dockyard.db.session import IS_QUERY, HandlerSession
 from dockyard.db.table_names import qualify
+from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import InDoubtError
 from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import metrics
@@ -46,6 +47,7 @@ class Connection:
     it sees the server's response to COMMIT. SQLAlchemy runs in autocommit mode inside that transaction (ADR 64).
 
     Attributes:
+        guard: Keeps the code in the transaction from committing by itself, for the framework's own use.
         raw_statement_count: The number of statements that were neither ORM queries nor flushes, and may have written.
         keep_alive_seconds: How often `keep_alive` must be called.
     """
@@ -60,6 +62,7 @@ class Connection:
         rebuild_schema: str = "",
     ) -> None:
         assert pooled.sync_connection is not None
+        self.guard = TransactionGuard()
         self.raw_statement_count = 0
         self.keep_alive_seconds = idle_seconds_max / 4
         self._pooled = pooled
@@ -69,8 +72,8 @@ class Connection:
         self._on_stale = on_stale
         self._settings_sql = settings_sql
         self._schemas = (schema, rebuild_schema)
-        # Whether statements belong to a transaction, whether the server has it open, and whether they are refused.
-        self._is_transactional = self._has_begun = self._has_ended = False
+        # Whether statements belong to a transaction, and whether the server has it open.
+        self._is_transactional = self._has_begun = False
         # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
         self._transaction: RootTransaction | None = None
         self._savepoint: AsyncTransaction | None = None
@@ -159,7 +162,7 @@ class Connection:
 
     async def execute(self, statement: TextClause, values: Values = NO_VALUES) -> Rows:
         """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
-        await self._before_fixed_statement()
+        await self._before_fixed_statement(getattr(statement, "text", ""))
         with self._using_driver():
             return await fixed.fetch(self._driver, statement, values, self._schemas)
 
@@ -170,13 +173,13 @@ class Connection:
 
     async def count(self, statement: TextClause, values: Values = NO_VALUES) -> int:
         """Run an INSERT, UPDATE or DELETE (a `text()` constant) and return how many rows it changed."""
-        await self._before_fixed_statement()
+        await self._before_fixed_statement(getattr(statement, "text", ""))
         with self._using_driver():
             return await fixed.count(self._driver, statement, values, self._schemas)
 
     async def run(self, command: str) -> None:
         """Run SQL that takes no parameters and is not worth preparing, such as DDL."""
-        await self._before_fixed_statement()
+        await self._before_fixed_statement(command)
         with self._using_driver():
             await self._driver.execute(command)
 
@@ -245,6 +248,7 @@ class Connection:
             InDoubtError: If the connection was lost after the commit may have been sent.
         """
         await self._flush()
+        self.guard.raise_refusal()
         self._refuse_statements()
         if not self._has_begun:
             return
@@ -285,10 +289,10 @@ class Connection:
 
     def _refuse_statements(self) -> None:
         """Keep a task that still uses the connection from sending a statement that would commit by itself."""
-        if self._transaction is not None and not (self._has_ended or self.is_closed or self._sync.closed):
+        if self._transaction is not None and not (self.guard.has_ended or self.is_closed or self._sync.closed):
             # A statement that SQLAlchemy has already queued now fails, or gets a transaction that never commits.
             self._sync.dialect.set_isolation_level(self._dbapi, "READ COMMITTED")
-        self._has_ended = True
+        self.guard.has_ended = True
 
     async def _send(self, command: str) -> None:
         async with self._driver_lock:
@@ -329,11 +333,13 @@ class Connection:
         if self._session is not None:
             await self._session.flush()
 
-    async def _before_statement(self) -> None:
+    async def _before_statement(self, sql: str = "") -> None:
         """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
+        if self._is_transactional:
+            self.guard.check_statement(sql)
         self._used_at = _monotonic()
         async with self._driver_lock:
-            if self._has_ended:
+            if self.guard.has_ended:
                 raise RuntimeError("this transaction has ended; await all tasks that use it before its block ends")
             if self._is_transactional and not self._has_begun:
                 self._has_begun = True
@@ -343,9 +349,9 @@ class Connection:
                     except asyncpg.InterfaceError as error:  # The previous user has left a statement in flight.
                         raise ConnectionLostError(str(error)) from error
 
-    async def _before_fixed_statement(self) -> None:
+    async def _before_fixed_statement(self, sql: str) -> None:
         await self._flush()
-        await self._before_statement()
+        await self._before_statement(sql)
         metrics.DATABASE_STATEMENTS.inc()
         self.raw_statement_count += 1
 
@@ -353,7 +359,7 @@ class Connection:
         """Make SQLAlchemy's statements and rollbacks part of the transaction. This sends nothing to the server."""
         if not self._is_transactional:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
-        if self._transaction is None and not self._has_ended:
+        if self._transaction is None and not self.guard.has_ended:
             self._transaction = self._sync.execution_options(isolation_level="AUTOCOMMIT").begin()
             event.listen(self._sync, "before_cursor_execute", self._before_session_statement, retval=True)
             event.listen(self._sync, "rollback", self._on_session_rollback)
@@ -364,7 +370,7 @@ class Connection:
         """Count a statement that SQLAlchemy is about to send, and make sure that it runs inside the transaction."""
         if self.is_closed:  # SQLAlchemy may have reconnected, and the statement would then run outside it.
             raise ConnectionLostError("the connection was closed")
-        self._dbapi.run_async(lambda _: self._before_statement())
+        self._dbapi.run_async(lambda _: self._before_statement(statement))
         if self._session is not None and not self.handler_session.is_flushing:
             self.handler_session.require_flushed()
             # A common table expression may write.
@@ -376,7 +382,7 @@ class Connection:
 
     def _on_session_rollback(self, _connection: object) -> None:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""
-        if self._has_begun and not (self._has_ended or self.is_closed):
+        if self._has_begun and not (self.guard.has_ended or self.is_closed):
             self._dbapi.run_async(lambda _: self._send("ROLLBACK AND CHAIN"))
 
 

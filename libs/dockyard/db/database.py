@@ -18,7 +18,16 @@ from sqlalchemy.pool import ConnectionPoolEntry
 
 from dockyard.db import postgres, replication
 from dockyard.db.connection import Connection, Rows, Values, quote_literal
-from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale, translate_errors
+from dockyard.db.errors import (
+    DATABASE_ERRORS,
+    READ_ONLY,
+    ConnectionLostError,
+    is_connection_lost,
+    is_pool_stale,
+    sqlstate,
+    translate_errors,
+)
+from dockyard.db.transaction_guard import is_inside_transaction, refuse_inside_transaction
 from dockyard.errors import InDoubtError, UnavailableError, ceil_ms
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_metadata import current_request
@@ -87,6 +96,7 @@ class Database:
 
     When one connection breaks or finds the server read-only, every pooled connection is replaced, so the pool follows
     a failover. With synchronous replication, a new connection is used only after a standby has every earlier commit.
+    A connection that is taken inside a handler's transaction is read-only, because its writes would commit separately.
 
     Attributes:
         name: The database's name.
@@ -193,6 +203,8 @@ class Database:
                     yield connection
                 except BaseException as error:
                     await connection.abort(error)
+                    if sqlstate(error) == READ_ONLY:
+                        _refuse_second_writer()
                     raise
 
     async def execute_write(self, statement: TextClause, values: Values) -> Rows:
@@ -276,7 +288,7 @@ class Database:
             await driver.execute(self._settings_sql)
         self.server_id = server_id
 
-    def _on_checkout(self, _dbapi: object, entry: ConnectionPoolEntry, _proxy: object) -> None:
+    def _on_checkout(self, dbapi: Any, entry: ConnectionPoolEntry, _proxy: object) -> None:
         """Make the pool replace a connection that is closed, stale, long idle, or left in a transaction."""
         driver: Any = entry.driver_connection
         now = _monotonic()
@@ -285,15 +297,24 @@ class Database:
         if is_old or is_idle or driver.is_closed() or driver.is_in_transaction():
             driver.terminate()
             raise DisconnectionError
+        if entry.info.get("is_read_only", False) != (is_read_only := is_inside_transaction()):
+            try:
+                dbapi.run_async(lambda _: driver.execute(f"SET default_transaction_read_only = {is_read_only}"))
+            except postgres.CONNECT_ERRORS as error:
+                driver.terminate()
+                raise DisconnectionError from error
+            entry.info["is_read_only"] = is_read_only
 
     def _on_checkin(self, _dbapi: object, entry: ConnectionPoolEntry) -> None:
         entry.info["returned_at"] = _monotonic()
 
     def _on_error(self, context: ExceptionContext) -> None:
         error = context.sqlalchemy_exception or context.original_exception
+        connection = context.connection
+        if sqlstate(error) == READ_ONLY and connection and connection.info.get("is_read_only"):
+            _refuse_second_writer()
         if isinstance(error, OSError) or is_pool_stale(error):
             self._mark_stale()
-        connection = context.connection
         if context.is_disconnect and context.statement is None and connection and not connection.invalidated:
             # A commit was interrupted. SQLAlchemy would close the connection gracefully, which cancels the server's
             # wait for a standby, and so makes the commit visible.
@@ -308,3 +329,7 @@ class Database:
     def _connections_in_use(self) -> int:
         pool: Any = self.engine.pool
         return int(pool.checkedout())
+
+
+def _refuse_second_writer() -> None:
+    refuse_inside_transaction("write or lock rows on a second connection", "use `tx.session` or `tx.connection`")

@@ -33,10 +33,6 @@ class JoinedConnection(Connection):
         """Whether the server has a transaction open."""
         return self._is_in_use()
 
-    def release(self) -> None:
-        """Refuse further statements, because the connection may return to the application's pool."""
-        self._has_ended = True
-
     async def keep_alive(self) -> None:
         """Do nothing. A statement from here could collide with one of the application's."""
 

@@ -11,6 +11,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
 from dockyard.db.table_names import in_schema
+from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
@@ -79,7 +80,9 @@ class Projection:
         Raises:
             UnavailableError: With the code `read-model-stale`, if the read model does not catch up in time.
             InvalidRequestError: If `position` was never issued.
+            RuntimeError: If the caller is inside a transaction, which can hold the read model back.
         """
+        refuse_inside_transaction(f"wait for the projection {self.name}")
         context = self._get_context()
         if position is None:
             async with context.database.read() as connection:

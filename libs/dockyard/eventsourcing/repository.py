@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from dockyard.core.context import ServiceContext
+from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
@@ -68,7 +69,9 @@ class Repository(Generic[A]):
 
         Raises:
             NotFoundError: If the aggregate does not exist.
+            RuntimeError: If the caller is inside a transaction.
         """
+        refuse_inside_transaction("wait for an aggregate")
         watcher = self._get_context().get(self._create_watcher)
         return await watcher.wait_for(aggregate_id, until, timeout_seconds)
 
@@ -91,7 +94,9 @@ class Repository(Generic[A]):
             TimeoutError: If the timeout passes or the service shuts down first. Resume on any replica.
             NotFoundError: If the aggregate does not exist.
             UnavailableError: If the database is unavailable, or this replica cannot read the events.
+            RuntimeError: If the caller is inside a transaction.
         """
+        refuse_inside_transaction("follow an aggregate")
         context = self._get_context()
         watcher, deadline = context.get(self._create_watcher), context.clock.monotonic() + timeout_seconds
 

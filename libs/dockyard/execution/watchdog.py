@@ -5,6 +5,7 @@ import math
 import traceback
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
+from contextlib import nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
@@ -96,7 +97,7 @@ class Watchdog:
 
     async def invoke(self, invocation: Invocation[R]) -> R:
         """Invoke one handler. Only the `work` that was passed to `run` may use this."""
-        self._name, coroutine = invocation.name, _invoke(invocation)
+        self._name, coroutine = invocation.name, _invoke(invocation, self._connection)
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
         seconds += self._settings.breakpoint_seconds
         timer = self._loop.call_later(seconds, self._time_out, seconds, coroutine) if seconds < math.inf else None
@@ -150,9 +151,10 @@ async def run_handler(settings: ServiceSettings, connection: Connection | None, 
     return await watchdog.run(watchdog.invoke(invocation))
 
 
-async def _invoke(invocation: Invocation[R]) -> R:
+async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R:
     try:
-        return await invocation.function()
+        with nullcontext() if connection is None else connection.guard.inside():
+            return await invocation.function()
     except SystemExit as error:  # It would stop the event loop.
         raise HandlerAbortedError(f"{invocation.name} raised SystemExit") from error
     except DATABASE_ERRORS as error:

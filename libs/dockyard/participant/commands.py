@@ -11,6 +11,7 @@ from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import RequestInProgressError
 from dockyard.execution.barrier import (
     CLIENT_KEY_PREFIX,
@@ -93,7 +94,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
 
     Attributes:
         name: The name under which the command's idempotency keys are recorded.
-        function: The decorated function, which a unit test can call.
+        function: The decorated function, which another handler or a unit test can call.
     """
 
     def __init__(
@@ -141,6 +142,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
             RequestInProgressError: With `reject_concurrent`, if this process is still handling the key's first request.
             UnavailableError: If nothing was committed. Retry.
             InDoubtError: If the outcome is unknown. Retry with the same key.
+            RuntimeError: If the caller is inside a transaction. Write `await command.function(tx, request)` there.
             Exception: Whatever the handler raised. Its writes were discarded.
         """
         if arguments:
@@ -155,6 +157,9 @@ class CommandHandler(Generic[RequestT, ResultT]):
         self, request: RequestT, *, key: str | None = None, fingerprint: object = None
     ) -> CommandResult[ResultT]:
         """Run the command, and also report whether the result is a replay. See `__call__`."""
+        name = name_of(self.function)
+        remedy = f"write `await {name}.function(tx, request)`, or run it after the commit with `tx.schedule`"
+        refuse_inside_transaction(f"await the command {name}", remedy)
         if key is None:
             return await self._submit(_CommandRequest(request))
         content = fingerprint_of(request if fingerprint is None else fingerprint, declared=self._request_type)

@@ -10,6 +10,7 @@ from sqlalchemy import text
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
+from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import PermissionDeniedError, StartupError, TransactionExpiredError, UnknownContractError
 from dockyard.execution.barrier import CLIENT_KEY_PREFIX, LOCAL_STEP_PREFIX, Operation
 from dockyard.execution.executor import HandlerOptions
@@ -97,6 +98,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             UnavailableError: If the action had no effect. Retry.
             InDoubtError: If the outcome is unknown. Retry with the same arguments.
             ValueError: If neither `transaction_id` nor `key` is given.
+            RuntimeError: If the caller is inside a transaction.
         """
         key_to_bind = key
         if transaction_id is None:
@@ -190,6 +192,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         """Return whether the service has declared a phase, such as "try" or "compensate"."""
 
     async def _execute_local(self, command: ActionCommand, key: str | None) -> ResultT | None:
+        remedy = "make it a step of a saga, or call a function that does its writes with `tx`"
+        refuse_inside_transaction(f"run the action {self.action.name}", remedy)
         context = self._get_context()
         await _refuse_coordinated(context, command.transaction_id)
         if key is not None:

@@ -22,6 +22,7 @@ from sqlalchemy import (
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.table_names import in_schema
+from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import InDoubtError
 from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
@@ -187,7 +188,10 @@ class Coordinator:
         Raises:
             NotFoundError: If there is no such saga, or it was purged after the retention period.
             UnavailableError: If the status had to be read from the database, and that failed.
+            RuntimeError: If the caller is inside a transaction, unless the timeout is 0.
         """
+        if timeout_seconds > 0:
+            refuse_inside_transaction("wait for a saga")
         return await self._running().runtime.wait(TRANSACTION_ID.check("saga_id", saga_id), timeout_seconds)
 
     async def timeline(self, transaction_id: str) -> Timeline:
@@ -237,7 +241,9 @@ class Coordinator:
             RejectedError: If the participant rejects the request.
             UnavailableError: If the call had no effect.
             InDoubtError: If the call may have taken effect.
+            RuntimeError: If the caller is inside a transaction.
         """
+        refuse_inside_transaction(f"call the action {action.name}", "make it a step of a saga")
         runtime = self._running().runtime
         timeout_seconds += runtime.context.settings.breakpoint_seconds
         deadline = Deadline.after(timeout_seconds, runtime.context.clock.monotonic())

@@ -21,6 +21,7 @@ from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.core.context import ServiceContext, commit_failpoints, open_context
 from dockyard.core.joined_unit import join_session
 from dockyard.db.roles import warn_about_excess_privileges
+from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
 from dockyard.erasure.eraser import ATTEMPT_TIMEOUT_SECONDS, Eraser, ErasureFunction, StoredTypes, erasure_failpoints
 from dockyard.erasure.older_data import restart_saga_search
@@ -226,15 +227,21 @@ class Service(Generic[S]):
             UnavailableError: If nothing was committed.
             InDoubtError: If the connection was lost during the commit.
             TypeError: If `session` is not an `AsyncSession` on one asyncpg engine.
-            RuntimeError: If `session` is in autocommit mode or on another database, if its search path leads to other
-                tables than that of the handlers, or if it commits inside the block.
+            RuntimeError: If the caller is already inside a transaction (see `Transaction`). Also if `session` is in
+                autocommit mode or on another database, if its search path leads to other tables than that of the
+                handlers, or if it commits inside the block.
         """
+        refuse_inside_transaction("open `service.transaction()`", "use that transaction's `tx` instead")
         async with self.context.unit() if session is None else join_session(self.context, session) as unit:
-            yield Transaction(unit)
+            with unit.connection.guard.inside():
+                yield Transaction(unit)
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[AsyncSession]:
-        """Open a SQLAlchemy session for queries. Raises `UnavailableError` if the database is unavailable."""
+        """Open a SQLAlchemy session for queries. Raises `UnavailableError` if the database is unavailable.
+
+        Inside a handler it is read-only, and does not see the handler's writes. Use `tx.session` there.
+        """
         async with self.context.database.transaction() as connection:
             yield connection.session
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import DockyardError, PendingError, RejectedError
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import name_of
@@ -126,8 +127,10 @@ class ScriptedParticipants:
             return self._play(self._scripts[Operation.DO, f"{name}()"], run, self._count(step, name))
         self._count(step, name)
         tx = SimulatedTransaction(self.store.copy(), self._clock, run.id, step and step_key(step, run.saga_id), name)
-        with _failing_on_bugs(name):
+        guard = TransactionGuard()
+        with _failing_on_bugs(name), guard.inside():
             result = await function(tx)
+        guard.has_ended = True
         self.store = tx.store
         for callback in tx.callbacks:
             callback()

@@ -4,19 +4,21 @@ import asyncio
 import logging
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from contextvars import Context
 from dataclasses import dataclass
 from datetime import timedelta
+from itertools import product
 from typing import Annotated, Any
 
 import httpx
 import pytest
 from fastapi import FastAPI, Security
 from pydantic import BaseModel
-from sqlalchemy import URL, make_url, text
+from sqlalchemy import URL, ForeignKey, event, make_url, select, text, update
 from sqlalchemy.exc import DBAPIError, IntegrityError, PendingRollbackError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, create_async_engine
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship
 
 from dockyard import (
     Aggregate,
@@ -46,6 +48,19 @@ class Note(Base):
 
     __tablename__ = "events"
     text: Mapped[str] = mapped_column(primary_key=True)
+
+
+class Shelf(Base):
+    __tablename__ = "shelves"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    label: Mapped[str] = mapped_column(default="old")
+    books: Mapped[list["Book"]] = relationship(cascade="all, delete-orphan", lazy="selectin")
+
+
+class Book(Base):
+    __tablename__ = "books"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    shelf_id: Mapped[int] = mapped_column(ForeignKey(Shelf.id))
 
 
 class Text(BaseModel):
@@ -222,10 +237,26 @@ async def roll_back_inside_the_block(app: Application, session: AsyncSession) ->
 
 async def roll_back_in_sql_inside_the_block(app: Application, session: AsyncSession) -> None:
     session.add(Note(text="mine"))
-    with pytest.raises(DBAPIError, match="only be used in transaction blocks"):  # noqa: PT012
+    with pytest.raises(RuntimeError, match="the transaction has ended"):  # noqa: PT012
         async with service.transaction(session) as tx:
             app.use(tx)
-            await session.execute(text("ROLLBACK"))
+            driver: Any = (await (await session.connection()).get_raw_connection()).driver_connection
+            await driver.execute("ROLLBACK")
+
+
+async def commit_in_sql_inside_the_block(app: Application, session: AsyncSession) -> None:
+    session.add(Note(text="mine"))
+    with pytest.raises(RuntimeError, match="cannot send COMMIT"):
+        async with service.transaction(session):
+            await session.execute(text("COMMIT"))
+
+
+async def await_a_command_inside_the_block(app: Application, session: AsyncSession) -> None:
+    with pytest.raises(RuntimeError, match=r"remind\.function"):  # noqa: PT012
+        async with service.transaction(session) as tx:
+            app.use(tx)
+            await remind(Text(value="a"))
+    await session.commit()
 
 
 async def cancel_the_block_during_a_statement(app: Application, session: AsyncSession) -> None:
@@ -264,7 +295,8 @@ async def catch_a_failed_flush_inside_the_block(app: Application, session: Async
             session.add(Note(text="mine"))
             with suppress(IntegrityError):
                 await session.flush()
-    await session.commit()
+    with pytest.raises(PendingRollbackError):
+        await session.commit()
 
 
 WAYS_NOT_TO_COMMIT: list[Callable[[Application, AsyncSession], Awaitable[None]]] = [
@@ -278,6 +310,8 @@ WAYS_NOT_TO_COMMIT: list[Callable[[Application, AsyncSession], Awaitable[None]]]
     commit_inside_the_block,
     roll_back_inside_the_block,
     roll_back_in_sql_inside_the_block,
+    commit_in_sql_inside_the_block,
+    await_a_command_inside_the_block,
     cancel_the_block_during_a_statement,
     lose_the_connection,
     roll_back_a_savepoint_inside_the_block,
@@ -315,6 +349,66 @@ async def test_only_the_blocks_that_were_not_rolled_back_take_effect(app: Applic
 
     assert app.committed == kept
     assert await rows(app.url, "SELECT saga_id FROM dockyard.sagas ORDER BY 1") == [(key,) for key in sorted(kept)]
+
+
+SESSION_EVENTS = (
+    "after_transaction_create",
+    "after_begin",
+    "before_commit",
+    "after_commit",
+    "after_rollback",
+    "after_soft_rollback",
+    "after_transaction_end",
+)
+
+
+async def test_the_events_of_the_session_fire_as_they_would_without_the_block(app: Application) -> None:
+    async def record_events(end: Callable[[AsyncSession], Awaitable[None]], *, joins: bool, raises: bool) -> list[str]:
+        fired: list[str] = []
+        async with app.session() as session:
+            for name in SESSION_EVENTS:
+                event.listen(session.sync_session, name, lambda *_, name=name: fired.append(name))
+            await session.execute(text("SELECT"))
+            with suppress(KeyError):
+                async with service.transaction(session) if joins else nullcontext() as tx:
+                    if tx:
+                        app.use(tx)
+                    if raises:
+                        raise KeyError
+            fired.append("after the block")
+            await end(session)
+        return fired
+
+    for end, raises in product((AsyncSession.commit, AsyncSession.rollback, AsyncSession.close), (False, True)):
+        expected = await record_events(end, joins=False, raises=raises)
+        assert await record_events(end, joins=True, raises=raises) == expected
+    assert len(app.committed) == 1
+
+
+@pytest.mark.parametrize("flushes", [False, True])
+async def test_a_block_that_raises_undoes_its_changes_to_the_objects_of_the_session(
+    app: Application, flushes: bool
+) -> None:
+    async with app.session() as session:
+        changed, deleted, updated = shelves = [Shelf(id=number, books=[Book(id=number)]) for number in (1, 2, 3)]
+        session.add_all([*shelves, untouched := Note(text="mine")])
+        with suppress(KeyError):
+            async with service.transaction(session):
+                await session.execute(update(Shelf).filter_by(id=updated.id).values(label="new"))
+                changed.label = "new"
+                changed.books.append(added := Book(id=4))
+                await session.delete(deleted)
+                if flushes:
+                    await session.flush()
+                raise KeyError
+
+        assert (untouched.text, added in session) == ("mine", False)
+        assert list(await session.scalars(select(Shelf).order_by(Shelf.id))) == shelves
+        assert [(shelf.label, len(shelf.books)) for shelf in shelves] == [("old", 1)] * 3
+        await session.commit()
+
+    stored = await rows(app.url, "SELECT books.id, label FROM shelves JOIN books ON shelf_id = shelves.id ORDER BY 1")
+    assert stored == [(1, "old"), (2, "old"), (3, "old")]
 
 
 async def test_a_signal_and_an_abort_take_effect_only_with_the_commit(app: Application) -> None:
@@ -368,15 +462,12 @@ async def test_mistakes_are_refused_with_the_remedy(app: Application, make_datab
     async with (
         AsyncSession(elsewhere) as on_another_database,
         app.session(isolation_level="AUTOCOMMIT") as in_autocommit,
-        app.session() as in_block,
-        service.transaction(in_block) as tx,
         service.session() as of_the_framework,
     ):
         remedies: list[tuple[Any, str]] = [
             (Session(), "cannot join a Session. Pass an `AsyncSession`"),
             (on_another_database, "give the service the `database_url` of the session's engine"),
             (in_autocommit, "AUTOCOMMIT: use another level"),
-            (in_block, "pass that block's `tx` on"),
             (of_the_framework, "use that transaction's `tx`"),
         ]
         for session, remedy in remedies:
@@ -384,6 +475,9 @@ async def test_mistakes_are_refused_with_the_remedy(app: Application, make_datab
                 async with service.transaction(session):
                     pass
     await elsewhere.dispose()
+    async with app.session() as session, service.transaction(session) as tx:
+        with pytest.raises(RuntimeError, match="pass that block's `tx` on"):
+            await asyncio.get_running_loop().create_task(app.write_everything(session), context=Context())
     async with service.transaction() as own_tx:
         pass
 

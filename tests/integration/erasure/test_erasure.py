@@ -4,6 +4,7 @@ import asyncio
 import json
 import secrets
 from collections.abc import AsyncIterator
+from contextvars import Context
 from dataclasses import dataclass, make_dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -161,7 +162,7 @@ async def test_a_handler_that_has_read_the_data_cannot_store_it_again(test: Runn
     await test.club.join(ADA)
     async with asyncio.TaskGroup() as group, test.club.service.transaction() as tx:
         member = await tx.load(Member, ADA)
-        erasure = group.create_task(test.erase(ADA))
+        erasure = group.create_task(test.erase(ADA), context=Context())
         await until(lambda: test.running.rows("SELECT FROM personal_data WHERE value IS NULL"))
         member.record(EmailChanged(member.email))
         member.record(invitation())
@@ -311,7 +312,7 @@ async def test_a_timer_from_an_earlier_reader_cannot_fire_after_the_function(url
     class LateClub(Club):
         async def erase_member(self, tx: Transaction, request: ErasureRequest) -> None:
             await super().erase_member(tx, request)
-            await self.service.context.get(TimerRunner).fire_due()
+            await group.create_task(self.service.context.get(TimerRunner).fire_due(), context=Context())
 
     guests = GuestList(club := LateClub())
     guests.may_commit.set()
@@ -319,7 +320,7 @@ async def test_a_timer_from_an_earlier_reader_cannot_fire_after_the_function(url
         await club.join(ADA)
         async with asyncio.TaskGroup() as group, club.service.transaction() as tx:
             await tx.load(Member, ADA)
-            group.create_task(RunningClub(club, running).erase(ADA))
+            group.create_task(RunningClub(club, running).erase(ADA), context=Context())
             await until(lambda: running.rows("SELECT FROM personal_data WHERE value IS NULL"))
             tx.schedule(guests.add, Guest.of(ADA), after=timedelta(0))
         assert await running.rows("SELECT * FROM member_list") == [(ADA, None)]

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from contextvars import Context
 from functools import partial
 from typing import Any
 
@@ -99,7 +100,7 @@ async def test_a_concurrent_change_makes_the_commit_fail(trips: TripService) -> 
     async def confirm_slowly() -> None:
         async with trips.service.transaction() as tx:
             (await tx.load(Trip, "t1")).confirm(1)
-            await trips.confirm("t1", 2)
+            await asyncio.get_running_loop().create_task(trips.confirm("t1", 2), context=Context())
 
     with pytest.raises(UnavailableError) as raised:
         await confirm_slowly()

@@ -1,6 +1,7 @@
 """Tests of the order service's part in a choreographed checkout: start, progress, completion and cancellation."""
 
 import asyncio
+from contextvars import Context
 
 import pytest
 
@@ -134,7 +135,7 @@ async def test_a_confirmation_waits_for_a_concurrent_cancellation_and_is_ignored
         await checkouts.lock(tx, order_id)
         (await tx.load(Order, order_id)).request_cancel("rain", tx.now)
         await checkouts.abort(tx, order_id, "cancel-requested", "rain")
-        group.create_task(consume(orders, shipment_booked(order_id)))
+        group.create_task(consume(orders, shipment_booked(order_id)), context=Context())
         await orders.wait_for_lock_waiter()
     assert await orders.event_types(order_id) == ["OrderPlaced", "CancelRequested"]
     assert await published_aborts(orders) == [(order_id, "cancel-requested")]

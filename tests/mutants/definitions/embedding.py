@@ -43,6 +43,13 @@ MUTANTS = (
         NOT_COMMITTED,
     ),
     Mutant(
+        "a block that raises leaves its changes in the session's objects",
+        UNIT,
+        "self._changes.undo()",
+        "pass",
+        (f"{TESTS}::test_a_block_that_raises_undoes_its_changes_to_the_objects_of_the_session",),
+    ),
+    Mutant(
         "the platform gives an embedded service a new database, because dockyard.toml does not mark it",
         "libs/dockyard_cli/system.py",
         "if service.process.is_embedded != spec.is_embedded:",

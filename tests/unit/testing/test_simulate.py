@@ -2,6 +2,7 @@
 
 import operator
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -262,6 +263,21 @@ def test_mistake_fails_the_test_instead_of_compensating(options: dict[str, Any],
 def test_bug_in_an_item_list_fails_the_test() -> None:
     with pytest.raises(pytest.fail.Exception, match="two items have the same key 'ada'"):
         simulate(loan, Application(guarantors=("ada", "ada")), results={funds: RESERVED})
+
+
+def test_step_that_awaits_a_command_fails_the_test_even_if_it_catches_the_error() -> None:
+    saga = Saga("credits", input=Application)
+
+    @Service("credits").command()
+    async def credit(tx: Transaction, request: Note) -> None: ...
+
+    @saga.pivot
+    async def grant(tx: Transaction, run: SagaRun[Application]) -> None:
+        with suppress(RuntimeError):
+            await credit(Note("bonus"))
+
+    with pytest.raises(pytest.fail.Exception, match=r"await credit\.function\(tx, request\)"):
+        simulate(saga, Application())
 
 
 def test_script_that_would_never_be_used_is_refused() -> None:
