@@ -313,8 +313,8 @@ MUTANTS = (
     Mutant(
         "sensitive fields outlive the saga",
         "libs/dockyard/saga/postgres_log.py",
-        "input - sensitive",
-        "input",
+        "THEN input - sensitive",
+        "THEN input",
         ("tests/integration/coordinator/test_sagas.py::test_sensitive_fields_are_erased_when_the_saga_ends",),
     ),
 )
