@@ -16,16 +16,21 @@ KeyedEvent = tuple[str, Any]
 
 @asynccontextmanager
 async def delivering(
-    service: Service[Any], topic: Topic, *events: KeyedEvent, age_seconds: float = 0.0, traceparent: str = ""
+    service: Service[Any],
+    topic: Topic,
+    *events: KeyedEvent,
+    age_seconds: float = 0.0,
+    traceparent: str = "",
+    publisher: str = "",
 ) -> AsyncIterator[None]:
     """Handle `(key, event)` pairs as one batch, and commit when the block ends. A handler's error is raised."""
     dispatcher = EventDispatcher(service.context, topic, service._messaging.subscriptions[topic])
     deliveries = []
     for number, (key, event) in enumerate(events, 1):
         codec = topic.codec(type(event))
-        data = codec.encode(event)
+        data, source = codec.encode(event), f"/services/{publisher or topic.publishers_of(type(event))[0]}"
         deliveries.append(
-            DeliveredEvent("evt", topic.name, codec.name, "", key, "", traceparent, data, "", number, age_seconds)
+            DeliveredEvent("evt", topic.name, codec.name, source, key, "", traceparent, data, "", number, age_seconds)
         )
     async with service.context.database.transaction() as connection:
         after_commit = await dispatcher.apply(connection, deliveries)
@@ -33,11 +38,9 @@ async def delivering(
     after_commit()
 
 
-async def deliver(
-    service: Service[Any], topic: Topic, *events: KeyedEvent, age_seconds: float = 0.0, traceparent: str = ""
-) -> None:
+async def deliver(service: Service[Any], topic: Topic, *events: KeyedEvent, **options: Any) -> None:
     """Handle `(key, event)` pairs as one batch, and commit. A handler's error is raised."""
-    async with delivering(service, topic, *events, age_seconds=age_seconds, traceparent=traceparent):
+    async with delivering(service, topic, *events, **options):
         pass
 
 

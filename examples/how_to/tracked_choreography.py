@@ -72,13 +72,12 @@ async def request_stay(tx: Transaction, request: StayRequested) -> Stay:
     return stay
 
 
-@service.subscribe(ROOMS, *ROOMS.events)
+@service.subscribe(ROOMS, *ROOMS.events, tracker=stays)
 async def follow_stay(tx: Transaction, event: object) -> None:
-    may_complete = await stays.record([(tx, event)])
     match event:
         case RoomPending(until=until):
             stays.wait(tx, tx.id, "the hotel's answer", until=until, ended_by=[RoomReserved, RoomRejected])
-        case RoomReserved() if tx.id in may_complete:
+        case RoomReserved() if stays.may_complete(tx):
             stays.end(tx, tx.id)
         case RoomRejected(code=code) | RoomReleased(code=code):
             stays.end(tx, tx.id, code)

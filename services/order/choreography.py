@@ -96,10 +96,9 @@ def end_checkout(tx: Transaction, order: Order, event: object) -> None:
 
 
 # A `subscribe` handler for this topic would give each event its own transaction, and limit the throughput.
-@service.subscribe_batch(CHECKOUTS, *PARTICIPANT_EVENTS)
+@service.subscribe_batch(CHECKOUTS, *PARTICIPANT_EVENTS, tracker=checkouts)
 async def track_progress(batch: Sequence[tuple[Transaction, Any]]) -> None:
-    """Log the participants' events, and decide the orders whose checkouts have ended."""
-    await checkouts.record(batch)
+    """Decide the orders whose checkouts have ended. The tracker has logged the events."""
     for tx, event in batch:
         if isinstance(event, events.PaymentPending):
             await ask_customer(tx, event)

@@ -31,10 +31,10 @@ STEPS = (
 PARTICIPANTS = tuple(step.action.participant for step in STEPS)
 # The events that report a step without an outcome yet. Only the order service consumes them.
 PENDING_EVENTS = (events.PaymentPending,)
-PARTICIPANT_EVENTS = (
-    *(event for step in STEPS for event in (step.completed, step.rejected, step.compensated)),
-    *PENDING_EVENTS,
-)
+# Only its participant may publish each of these.
+EVENTS_BY_PARTICIPANT: dict[str, tuple[type[Any], ...]] = {step.action.participant: step[1:] for step in STEPS}
+EVENTS_BY_PARTICIPANT[CHARGE.participant] += PENDING_EVENTS
+PARTICIPANT_EVENTS = tuple(event for own in EVENTS_BY_PARTICIPANT.values() for event in own)
 
 # The order service publishes the first two. It confirms or rejects the order on the others.
 INITIAL_EVENTS = (events.OrderPlaced, events.CheckoutAborted)

@@ -4,7 +4,7 @@ import os
 from dataclasses import dataclass
 
 from dockyard import Topic, mark_personal
-from shop.checkout_steps import PARTICIPANT_EVENTS, PARTICIPANTS
+from shop.checkout_steps import EVENTS_BY_PARTICIPANT, PARTICIPANT_EVENTS, PARTICIPANTS
 from shop.events.v1 import events_pb2 as events
 
 mark_personal(events.OrderPlaced, "ship_to", subject="customer_id")
@@ -35,7 +35,7 @@ ORDERS = Topic(
 CHECKOUTS = Topic(
     "checkouts",
     events=[*PARTICIPANT_EVENTS, events.CheckoutAborted],
-    publishers=["order", *PARTICIPANTS],
+    publishers={"order": [events.CheckoutAborted], **EVENTS_BY_PARTICIPANT},
     subscribers=["order", *PARTICIPANTS],
 )
 
@@ -54,7 +54,10 @@ class CartsErased:
 
 # With these events, the order service need not call the cart service.
 ERASURES = Topic(
-    "erasures", events=[CartErasureRequested, CartsErased], publishers=["order", "cart"], subscribers=["cart", "order"]
+    "erasures",
+    events=[CartErasureRequested, CartsErased],
+    publishers={"order": [CartErasureRequested], "cart": [CartsErased]},
+    subscribers=["cart", "order"],
 )
 
 TOPICS = (CATALOGUE, SHIPMENTS, ORDERS, CHECKOUTS, ERASURES)

@@ -135,6 +135,13 @@ async def test_saga_step_is_identified_by_its_key_and_call(barrier: AutocommitBa
         assert await barrier.claim([replace(first, **change)]) == [KeyReusedVerdict()]
 
 
+async def test_saga_step_does_not_take_the_result_of_a_rules_request(barrier: AutocommitBarrier) -> None:
+    step = BarrierClaimRequest(DO, Fingerprint(b"100 EUR"), action="debit", coordinator="sales", is_saga_step=True)
+    forged = replace(step, fingerprint=Fingerprint(b"1 EUR"), result=b"done", is_saga_step=False, is_choreographed=True)
+    await barrier.claim([forged])
+    assert await barrier.claim([step]) == [KeyReusedVerdict()]
+
+
 async def test_empty_compensation_suspends_its_action(barrier: AutocommitBarrier) -> None:
     assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
     assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()

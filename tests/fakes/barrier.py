@@ -31,7 +31,7 @@ class MemoryBarrier:
         own_before, do_before = self._rows.get(request.key), self._rows.get(action_key)
         row = BarrierRow(request.fingerprint.stored, request.result, request.key.operation)
         row = replace(row, mode=request.mode, action=request.action, coordinator=request.coordinator)
-        self._rows.setdefault(request.key, row)
+        self._rows.setdefault(request.key, replace(row, is_choreographed=request.is_choreographed))
         if request.key.operation is Operation.UNDO:
             self._rows.setdefault(action_key, BarrierRow(b"", None, Operation.UNDO))
         return evaluate_claim(request, own_before is None, do_before is None, own_before, do_before)

@@ -24,6 +24,9 @@ with the same guarantees: a duplicate has no effect, and a compensation that arr
 the record that the event was consumed and the published event commit together. For an external action, the event is
 published by the transaction that records the outside system's response.
 
+A rule accepts an event only from a service that may publish its type, so a topic with several publishers must list the
+types of each. A rule ignores an event if a saga or the service's own API has run its action for that transaction id.
+
 No service sees the whole flow, so check it in a test with `validate_rules`. The
 service that starts the saga follows it with a `ChoreographyTracker`, which aborts it if it does not end in time.
 

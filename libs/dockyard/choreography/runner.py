@@ -6,12 +6,14 @@ from typing import Any
 
 import pydantic
 from google.protobuf.message import Message
+from sqlalchemy import text
 
 from dockyard.choreography.declarations import ActionRule, Rule
 from dockyard.choreography.deferred_events import DeferredEvent, read_deferred, store_deferred, take_deferred
 from dockyard.choreography.flow import find_duplicate_rules
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import (
     DockyardError,
     InvalidRequestError,
@@ -19,6 +21,7 @@ from dockyard.errors import (
     RejectedError,
     StartupError,
     TransactionExpiredError,
+    UnavailableError,
 )
 from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.execution.fingerprints import Fingerprint
@@ -33,6 +36,14 @@ from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
 from dockyard.transaction import Transaction
 
+SELECT_FOREIGN_STEPS = text(
+    """
+    SELECT transaction_id FROM dockyard.barrier
+      JOIN unnest(:ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
+     WHERE operation = 'do' AND inserted_by = 'do' AND NOT is_choreographed
+    """
+).bindparams(*text_arrays("ids", "steps"))
+
 log = get_logger(__name__)
 
 
@@ -44,7 +55,8 @@ class RuleRunner:
     """The subscriber that applies one service's choreography rules.
 
     Raises:
-        ValueError: If a rule's action belongs to another service, or two rules have the same trigger.
+        ValueError: If a rule's action belongs to another service, two rules have the same trigger, or a trigger's
+            topic does not say which of its publishers may publish it.
     """
 
     def __init__(self, service: str, rules: Sequence[Rule], coordinator: str) -> None:
@@ -53,6 +65,8 @@ class RuleRunner:
         ]
         if problems:
             raise ValueError(f"invalid choreography rules: {'; '.join(problems)}")
+        for rule in rules:
+            rule.topic.require_types_by_publisher()
         self._rules = {_trigger_name(rule.topic, rule.on): rule for rule in rules}
         self._coordinator = coordinator
 
@@ -88,8 +102,25 @@ class RuleRunner:
         return when is None or when(event)
 
     async def _handle(self, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
-        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
+        """Apply the rules to the events of choreographies. No event may repeat or compensate the step of a saga."""
         unit = batch[0].tx.unit
+        if foreign := await self._find_foreign(unit, topic, batch):
+            log.warning("choreography: ignored events for steps that no rule has run", extra={"keys": sorted(foreign)})
+        own = [received for received in batch if received.tx.id not in foreign]
+        await self._execute(unit, topic, own)
+        # A compensation waits for a concurrent or prepared step, which the first query could not see.
+        undoing = [received for received in own if not isinstance(self._find_rule(topic, received.event), ActionRule)]
+        if undoing and await self._find_foreign(unit, topic, undoing):
+            raise UnavailableError("a coordinator has just run the step that this event would compensate")
+
+    async def _find_foreign(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> set[str]:
+        """Return the keys of the events whose rule's action was run by a coordinator or by the service's own API."""
+        steps = [self._find_rule(topic, received.event).action.name for received in batch]
+        values = {"ids": [received.tx.id for received in batch], "steps": steps}
+        return set((await unit.connection.execute(SELECT_FOREIGN_STEPS, values)).column())
+
+    async def _execute(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
+        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
         triggers: dict[ActionCommand, tuple[Rule, ReceivedEvent]] = {}
         for received in batch:
             rule = self._find_rule(topic, received.event)
@@ -124,7 +155,9 @@ class RuleRunner:
             return RejectedError(error.message, code=error.code)
         unit, key = received.tx.unit, BarrierKey(received.tx.id, rule.action.name, Operation.DO)
         fingerprint = command.claim_request.fingerprint if command else Fingerprint()
-        claim = BarrierClaimRequest(key, fingerprint, action=rule.action.name, coordinator=self._coordinator)
+        claim = BarrierClaimRequest(
+            key, fingerprint, action=rule.action.name, coordinator=self._coordinator, is_choreographed=True
+        )
         barrier = unit.context.safeguards.barrier(unit.connection)
         (verdict,) = await barrier.claim([claim])
         outcome = known_result(verdict) or to_stored(error)
@@ -138,6 +171,7 @@ class RuleRunner:
             Operation.DO if isinstance(rule, ActionRule) else Operation.UNDO,
             _build_request(rule, received.event) if isinstance(rule, ActionRule) else None,
             coordinator=self._coordinator,
+            is_choreographed=True,
             trace_context=restore_context(received.tx.traceparent),
         )
 

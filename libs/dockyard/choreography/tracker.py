@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
+from weakref import WeakSet
 
 from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, select, table
 
@@ -21,6 +22,8 @@ from dockyard.db.table_names import in_schema
 from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.messaging.subscriptions import ReceivedEvent, SubscriptionHandler
+from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec, codec_for, to_safe_text
 from dockyard.saga.log_entries import WAIT_TIMED_OUT
@@ -84,6 +87,10 @@ class _DeadlineCommand:
 class ChoreographyTracker:
     """The record of one kind of choreography. Pass it to `Service.coordinator`, with or without sagas.
 
+    Also pass it as `tracker` to the subscriber of the participants' events. Before that handler runs, each event is
+    logged, restarts its choreography's deadline, and locks the choreography, so that no abort can commit meanwhile.
+    The handler gets only the events of this tracker's choreographies, and a step's events only from its participant.
+
     A choreography that makes no progress in time is aborted. If its compensation then stalls for ten times as long, it
     is parked until an operator acts or a late event arrives. It appears in the admin API, the audit and the metrics.
 
@@ -121,6 +128,8 @@ class ChoreographyTracker:
         self._on_abort: Hook | None = None
         self._on_close: Hook | None = None
         self._table = in_schema(TRACKED)
+        self._has_subscriber = False
+        self._may_complete: WeakSet[Transaction] = WeakSet()
 
     def on_abort(self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, failure)`, which publishes the event that makes all participants compensate.
@@ -143,26 +152,27 @@ class ChoreographyTracker:
         self._require_declared(tx)
         tx.unit.defer(self._write, _Start(TRANSACTION_ID.check("id", transaction_id), tx.traceparent, tx.now))
 
-    async def record(self, batch: Sequence[tuple[Transaction, Any]]) -> Collection[str]:
-        """Log the participants' events, restart their choreographies' deadlines, and lock the choreographies.
+    def may_complete(self, tx: Transaction) -> bool:
+        """Return whether the choreography was neither aborted nor ended when the subscriber got `tx` and its event."""
+        return tx in self._may_complete
 
-        Call this first in the subscriber, so that no abort can commit while it decides.
+    def follow(self, topic: Topic, event_types: Collection[type], handler: SubscriptionHandler) -> SubscriptionHandler:
+        """Wrap a subscriber. Raises `ValueError` if a service other than its participant may publish a step's event."""
+        topic.require_types_by_publisher()
+        for event_type in event_types:
+            participants = {step.action.participant for step in self.steps if event_type in step[1:]}
+            if participants and (others := set(topic.publishers_of(event_type)) - participants):
+                raise ValueError(
+                    f"{event_type.__name__} reports a step of {', '.join(sorted(participants))}, but topic"
+                    f" {topic.name!r} accepts it from {', '.join(sorted(others))}; correct its `publishers`"
+                )
+        self._has_subscriber = True
 
-        Args:
-            batch: The `(tx, event)` pairs of a `subscribe_batch` handler, or the one pair of a `subscribe` handler.
+        async def record_and_handle(batch: Sequence[ReceivedEvent]) -> None:
+            if own := await self._record(batch):
+                await handler(own)
 
-        Returns:
-            The ids of the choreographies that may still complete, because they are neither aborted nor ended.
-        """
-        unit = batch[0][0].unit
-        values = {
-            "ids": [tx.id for tx, _ in batch],
-            "events": [type(event).__name__ for _, event in batch],
-            "details": [to_safe_text(self._describe_event(event)) for _, event in batch],
-        }
-        rows = await unit.connection.execute(sql.RECORD, {**values, **self._values(unit)})
-        self._set_timers(unit, (row for row in rows if row.status != row.old_status))
-        return {row.transaction_id for row in rows if row.status not in {ABORTED, ENDED}}
+        return record_and_handle
 
     def wait(
         self, tx: Transaction, transaction_id: str, waits_for: str, *, until: datetime, ended_by: Collection[type]
@@ -221,11 +231,30 @@ class ChoreographyTracker:
         """Start the deadlines, the metrics and the purge. The service calls this at startup."""
         if self._on_abort is None:
             raise StartupError(f"the choreography {self.kind} cannot be aborted: declare its `on_abort` hook")
+        if not self._has_subscriber:
+            raise StartupError(f"the choreography {self.kind} gets no events: pass it as `tracker` to `subscribe`")
         for step in self.steps:
             context.peer_address(step.action.participant)
         self._table = in_schema(TRACKED, context.database.schema)
         context.get(TimerRunner).add(self._deadline)
         context.get(sql.start_maintenance)
+
+    async def _record(self, batch: Sequence[ReceivedEvent]) -> list[ReceivedEvent]:
+        """Log the events of this tracker's choreographies, and return them."""
+        unit = batch[0].tx.unit
+        values = {
+            "ids": [received.tx.id for received in batch],
+            "events": [type(received.event).__name__ for received in batch],
+            "details": [to_safe_text(self._describe_event(received.event)) for received in batch],
+        }
+        rows = await unit.connection.execute(sql.RECORD, {**values, **self._values(unit)})
+        self._set_timers(unit, (row for row in rows if row.status != row.old_status))
+        statuses = {row.transaction_id: row.status for row in rows}
+        if unknown := [received.tx.id for received in batch if received.tx.id not in statuses]:
+            log.info("tracker ignored the events of other transactions", extra={"kind": self.kind, "keys": unknown})
+        own = [received for received in batch if received.tx.id in statuses]
+        self._may_complete.update(received.tx for received in own if statuses[received.tx.id] not in {ABORTED, ENDED})
+        return own
 
     def _describe_event(self, event: object) -> str:
         try:

@@ -54,6 +54,7 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
         action: The name of the action, or empty for a client's idempotency key.
         coordinator: The service that must report the distributed transaction as ended before the record is purged.
         is_saga_step: True if the key alone identifies the request, so that a retry may have another fingerprint.
+        is_choreographed: True if a choreography's rule makes the request.
     """
 
     key: BarrierKey
@@ -63,6 +64,7 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
     action: str = ""
     coordinator: str = ""
     is_saga_step: bool = False
+    is_choreographed: bool = False
 
 
 class FirstAttemptVerdict(msgspec.Struct, frozen=True):
@@ -135,6 +137,7 @@ class BarrierRow(msgspec.Struct, frozen=True):
         mode: The execution mode of the request that claimed the key.
         action: The action of that request.
         coordinator: The coordinator of that request.
+        is_choreographed: True if a choreography's rule made that request.
     """
 
     fingerprint: bytes
@@ -144,6 +147,7 @@ class BarrierRow(msgspec.Struct, frozen=True):
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
     action: str = ""
     coordinator: str = ""
+    is_choreographed: bool = False
 
 
 class IdempotencyBarrier(Protocol):
@@ -180,7 +184,7 @@ def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:
     """Return whether a request repeats the one that has claimed its key, and does not reuse the key for another."""
     if request.key.operation is not Operation.DO:  # A participant ends a hold without knowing all about its request.
         return request.fingerprint.matches(row.fingerprint)
-    if request.is_saga_step:
+    if request.is_saga_step and not row.is_choreographed:  # Any participant's event can make a rule claim the key.
         return (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
     return request.mode is row.mode and request.fingerprint.matches(row.fingerprint)
 

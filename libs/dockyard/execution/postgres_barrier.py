@@ -44,13 +44,15 @@ def may_be_purged_sql(transaction_id: str) -> str:
 INSERT_CLAIMS = text(
     f"""
     INSERT INTO dockyard.barrier
-           (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator)
+           (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator,
+            is_choreographed)
     SELECT transaction_id, step, operation, fingerprint, result,
            CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END,
-           mode, action, coordinator
+           mode, action, coordinator, is_choreographed
       FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :results, :inserted_by, :modes, :actions,
-                  :coordinators)
-           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator)
+                  :coordinators, CAST(:are_choreographed AS boolean[]))
+           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator,
+                   is_choreographed)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, step, operation, {may_be_purged_sql("barrier.transaction_id")}
@@ -64,7 +66,7 @@ INSERT_CLAIMS = text(
 SELECT_EXISTING = text(
     f"""
     SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {may_be_purged_sql("transaction_id")},
-           mode, action, coordinator
+           mode, action, coordinator, is_choreographed
       FROM dockyard.barrier
       JOIN unnest(:transaction_ids, :steps, :operations) AS requested (transaction_id, step, operation)
            USING (transaction_id, step, operation)
@@ -166,10 +168,8 @@ class PostgresBarrier:
 
 def to_barrier_row(columns: Sequence[Any]) -> BarrierRow:
     """Convert columns that are in the order of the fields of `BarrierRow`."""
-    fingerprint, result, inserted_by, may_be_purged, mode, action, coordinator = columns
-    return BarrierRow(
-        fingerprint, result, Operation(inserted_by), may_be_purged, ExecutionMode(mode), action, coordinator
-    )
+    fingerprint, result, inserted_by, may_be_purged, mode, *origin = columns
+    return BarrierRow(fingerprint, result, Operation(inserted_by), may_be_purged, ExecutionMode(mode), *origin)
 
 
 def log_changed_request(request: BarrierClaimRequest, row: BarrierRow) -> None:
@@ -188,6 +188,7 @@ def _columns(rows: Sequence[tuple[BarrierClaimRequest, Operation]]) -> dict[str,
         "modes": [request.mode.value for request, _ in rows],
         "actions": [request.action for request, _ in rows],
         "coordinators": [request.coordinator for request, _ in rows],
+        "are_choreographed": [request.is_choreographed for request, _ in rows],
     }
 
 

@@ -103,6 +103,7 @@ class Publisher:
             raise ValueError(f"an event for topic {topic.name!r} needs a key, because this transaction has no id")
         check_key(key, f"an event for topic {topic.name!r}")
         codec = topic.codec(type(event))
+        topic.check_publisher(context.name, type(event))
         envelope = OutgoingEvent(
             id=context.ids.new("evt"),
             topic=topic.name,

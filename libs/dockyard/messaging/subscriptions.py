@@ -15,11 +15,14 @@ from dockyard.execution.watchdog import Invocation, check_timeout, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redelivery import AfterCommit
 from dockyard.messaging.topics import Topic
+from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import restore_context, use_context
 from dockyard.transaction import Transaction
 
 EventHandler = Callable[[Transaction, Any], Awaitable[None]]
 BatchEventHandler = Callable[[Sequence[tuple[Transaction, Any]]], Awaitable[None]]
+
+log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,13 +74,18 @@ class EventSelector:
             return True
 
     def select(self, delivery: DeliveredEvent) -> Any:
-        """Return the decoded event, or None if it has another type or the filter rejects it.
+        """Return the decoded event, or None if it has another type or a wrong publisher, or the filter rejects it.
 
         Raises:
             InvalidRequestError: If the event is malformed.
             UnknownContractError: If the event does not fit this release's type.
         """
         if (codec := self._codecs.get(delivery.type)) is None:
+            return None
+        # The broker adapter takes the source from the name of the stream, which only that service can write.
+        if self.topic.forbids(delivery.source.rpartition("/")[2], codec.type):
+            extra = {"topic": self.topic.name, "type": codec.name, "key": delivery.subject, "source": delivery.source}
+            log.warning("consumer ignored an event whose publisher may not publish its type", extra=extra)
             return None
         event = codec.receive(delivery.data)
         return event if self._when is None or self._when(event) else None

@@ -35,16 +35,24 @@ class Topic:
             identified by the full name of its protobuf message or by its class name, so do not rename a type that is
             in use. A subscriber skips the listed types that it has no handler for. An event of a type that is not
             listed waits for a release that lists it, and becomes a dead letter after ten minutes.
-        publishers: The names of the services that may publish to the topic.
+        publishers: The names of the services that may publish to the topic, or a mapping from each name to the event
+            types that this service may publish. Subscribers ignore an event from any other publisher, so release them
+            before a type gets a new one. A choreography needs the mapping if there are several publishers.
         subscribers: The names of the services that consume the topic. If there are none, events are purged as soon as
             they have been published.
 
     Raises:
-        ValueError: If the name is invalid, there is no publisher, or two event types have the same name.
+        ValueError: If the name is invalid, the topic or an event type has no publisher, or two event types have the
+            same name.
     """
 
     def __init__(
-        self, name: str, *, events: Collection[type], publishers: Collection[str], subscribers: Collection[str]
+        self,
+        name: str,
+        *,
+        events: Collection[type],
+        publishers: Collection[str] | Mapping[str, Collection[type]],
+        subscribers: Collection[str],
     ) -> None:
         if not _NAME.fullmatch(name):
             raise ValueError(f"the topic name {name!r} is invalid; use lower-case letters, digits, '.', '_' and '-'")
@@ -57,6 +65,9 @@ class Topic:
         self._codecs: dict[type, Codec[Any]] = {event_type: codec_for(event_type) for event_type in events}
         if len({codec.name for codec in self._codecs.values()}) < len(self.events):
             raise ValueError(f"topic {name!r} has two event types with the same name; rename one")
+        self._types_by_publisher = publishers if isinstance(publishers, Mapping) else {}
+        if orphans := [event_type.__name__ for event_type in events if not self.publishers_of(event_type)]:
+            raise ValueError(f"no service may publish {', '.join(orphans)} to topic {name!r}; extend `publishers`")
 
     def __repr__(self) -> str:
         return f"Topic({self.name!r})"
@@ -70,6 +81,30 @@ class Topic:
         if event_type not in self._codecs:
             raise ValueError(f"topic {self.name!r} does not declare {event_type.__name__}; add it to `events`")
         return self._codecs[event_type]
+
+    def publishers_of(self, event_type: type) -> Sequence[str]:
+        """Return the names of the services that may publish an event type."""
+        return [name for name in self.publishers if not self.forbids(name, event_type)]
+
+    def forbids(self, service: str, event_type: type) -> bool:
+        """Return whether the topic lists each publisher's event types, and a service's list lacks this one."""
+        return bool(self._types_by_publisher) and event_type not in self._types_by_publisher.get(service, ())
+
+    def check_publisher(self, service: str, event_type: type) -> None:
+        """Raise `ValueError` if the topic forbids a service to publish an event type."""
+        if self.forbids(service, event_type):
+            raise ValueError(
+                f"service {service!r} cannot publish {event_type.__name__} to topic {self.name!r}; "
+                "add the type to its entry in `publishers`"
+            )
+
+    def require_types_by_publisher(self) -> None:
+        """Raise `ValueError` if the topic has several publishers, and each of them may publish every event type."""
+        if len(self.publishers) > 1 and not self._types_by_publisher:
+            raise ValueError(
+                f"the publishers of topic {self.name!r} could forge each other's events in a choreography; "
+                f"list the types of each, as in `publishers={{{self.publishers[0]!r}: [EventType, ...], ...}}`"
+            )
 
     def consumer_group(self, subscriber: str) -> str:
         """Return the name of the consumer group in which a service's replicas read the topic: ``<service>-<topic>``.

@@ -48,6 +48,7 @@ class ActionCommand:
         trace_context: The trace context in which the handler runs.
         variables: The caller's context variables, of which the handler gets a copy.
         is_saga_step: True if a retry gets the first attempt's result even if its request differs.
+        is_choreographed: True if a choreography's rule has sent the command.
         client_key: The client's idempotency key, if the service's own API runs the action.
         fingerprint: The content that must be equal in a retry. Defaults to the request.
         claim_request: The idempotency key and the fingerprint of the request.
@@ -68,6 +69,7 @@ class ActionCommand:
     trace_context: Context = field(default_factory=get_current, repr=False)
     variables: Variables = field(default_factory=copy_context, repr=False)
     is_saga_step: bool = False
+    is_choreographed: bool = False
     client_key: str | None = field(default=None, repr=False)
     fingerprint: InitVar[object] = None
     claim_request: BarrierClaimRequest = field(init=False, repr=False)
@@ -85,6 +87,7 @@ class ActionCommand:
             action=self.action.name,
             coordinator=self.coordinator,
             is_saga_step=self.is_saga_step,
+            is_choreographed=self.is_choreographed,
         )
 
     @property

@@ -574,6 +574,7 @@ class Service(Generic[S]):
         *more_types: type,
         when: Callable[[Any], bool] | None = None,
         timeout_seconds: float | None = None,
+        tracker: ChoreographyTracker | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Declare a handler, `async def handle(tx, event)`, for some of a topic's event types.
 
@@ -588,14 +589,17 @@ class Service(Generic[S]):
             *more_types: Further types for the same handler.
             when: A filter. An event for which it returns False is skipped without a database transaction.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
+            tracker: The tracker that records the events. The handler then gets only those of its choreographies.
 
         Raises:
-            ValueError: If the topic does not declare an event type, or this service as a subscriber.
+            ValueError: If the topic does not declare an event type, or this service as a subscriber. With a tracker,
+                also if the topic lets another service publish a step's event.
         """
 
         def register(handler: HandlerT) -> HandlerT:
             invoke = invoke_per_event(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), False)]
+            invoke = tracker.follow(topic, types, invoke) if tracker else invoke
             self._messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
             return handler
 
@@ -608,6 +612,7 @@ class Service(Generic[S]):
         *more_types: type,
         when: Callable[[Any], bool] | None = None,
         timeout_seconds: float | None = None,
+        tracker: ChoreographyTracker | None = None,
     ) -> Callable[[BatchHandlerT], BatchHandlerT]:
         """Like `subscribe`, but pass the events that arrive together at once, so that one statement handles them.
 
@@ -620,6 +625,7 @@ class Service(Generic[S]):
         def register(handler: BatchHandlerT) -> BatchHandlerT:
             invoke = invoke_per_batch(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), True)]
+            invoke = tracker.follow(topic, types, invoke) if tracker else invoke
             self._messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
             return handler
 
@@ -742,13 +748,15 @@ class Service(Generic[S]):
 
         Raises:
             ValueError: If an action belongs to another service, two rules have the same trigger, a topic does not
-                declare this service, or it already has rules.
+                declare this service or each publisher's event types, or it already has rules.
         """
         if self.choreography_rules:
             raise ValueError(f"{self.name} already has choreography rules; pass all rules at once")
         runner = RuleRunner(self.name, rules, coordinator)
         self.choreography_rules = tuple(rules)
-        self.publishes(*(publish.topic for rule in rules for publish in get_publications(rule)))
+        for publish in (publish for rule in rules for publish in get_publications(rule)):
+            self.publishes(publish.topic)
+            publish.topic.check_publisher(self.name, publish.event_type)
         for subscription in runner.create_subscriptions(self._has_group_commit):
             self._messaging.add_subscription(subscription)
         self.resource(lambda context: runner.start(context, self._actions))

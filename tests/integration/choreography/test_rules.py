@@ -1,7 +1,9 @@
 """Tests of how a service applies its choreography rules to delivered events."""
 
+import asyncio
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
+from contextvars import Context
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
@@ -16,12 +18,15 @@ from dockyard.choreography.runner import CompensationRejectedError
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.executor import HandlerOptions
-from dockyard.participant.action_command import OutcomeListeners, Pending
+from dockyard.participant.action_command import ActionCommand, OutcomeListeners, Pending
 from dockyard.participant.action_handler import ActionHandler
+from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
+from tests.running_service import COUNT_LOCK_WAITERS, rows
 from tests.tokens import AUTH_SETTINGS
+from tests.waiting import until
 
 
 class RoomRequest(BaseModel):
@@ -77,11 +82,11 @@ RULES: list[Rule] = [
 class Hotels:
     """A participant that records its committed effects. Its handlers raise `errors[transaction id]` if that is set."""
 
-    def __init__(self) -> None:
+    def __init__(self, rules: Sequence[Rule] = RULES) -> None:
         self.service = Service[ServiceSettings]("hotels")
         self.effects: list[str] = []
         self.errors: dict[str, Exception] = {}
-        self.service.choreography(RULES, coordinator="trips")
+        self.service.choreography(rules, coordinator="trips")
 
         @self.service.action(RESERVE_ROOM)
         async def reserve(tx: Transaction, request: RoomRequest) -> Reservation:
@@ -200,6 +205,57 @@ async def test_the_outcome_continues_the_trace_and_the_record_names_the_coordina
     await hotels.deliver(("a", TripRequested()), traceparent=f"00-{'a' * 32}-{'1' * 16}-01")
     assert parse_trace_id(await hotels.scalar("SELECT traceparent FROM outbox")) == "a" * 32
     assert await hotels.scalar("SELECT coordinator FROM barrier") == "trips"
+
+
+async def test_a_rule_accepts_its_trigger_only_from_its_publisher(settings: ServiceSettings) -> None:
+    def declare(publishers: Any) -> tuple[Topic, list[Rule]]:
+        topic = Topic("trips", events=TRIPS.events, publishers=publishers, subscribers=["hotels"])
+        return topic, [replace(rule, topic=topic) for rule in RULES]
+
+    with pytest.raises(ValueError, match="could forge each other's events"):
+        Hotels(declare(["trips", "flights"])[1])
+    with pytest.raises(ValueError, match="no service may publish TripAborted"):
+        declare({"trips": [TripRequested]})
+    topic, rules = declare({"trips": [TripRequested], "flights": [TripAborted], "hotels": []})
+    hotels = Hotels(rules)
+    hotels.service.publishes(topic)
+    async with hotels.service.running(settings, background_tasks=False):
+        await deliver(hotels.service, topic, ("a", TripRequested()), ("a", TripAborted()), publisher="trips")
+        await deliver(hotels.service, topic, ("b", TripRequested()), publisher="flights")
+        assert (hotels.effects, await hotels.outcomes()) == (["reserve a"], ["a reserved for 100"])
+        with pytest.raises(ValueError, match="'hotels' cannot publish TripAborted"):
+            async with hotels.service.transaction() as tx:
+                tx.publish(topic, TripAborted(), key="a")
+
+
+def saga_step(transaction_id: str) -> ActionCommand:
+    request = RoomRequest(rooms=1)
+    return ActionCommand(RESERVE_ROOM, transaction_id, request=request, coordinator="trips", is_saga_step=True)
+
+
+async def test_no_event_repeats_or_compensates_the_step_of_a_saga(hotels: Hotels) -> None:
+    runtime = hotels.service.context.get(ParticipantRuntime)
+    await runtime.execute(saga_step("saga"))
+    await hotels.deliver(*((key, event) for key in ("saga", "own") for event in (TripRequested(), TripAborted())))
+    assert hotels.effects == ["reserve saga", "reserve own", "free own"]
+    assert await hotels.outcomes() == ["own reserved for 100", "own freed 100"]
+
+
+async def test_no_event_compensates_a_saga_step_that_commits_meanwhile(
+    hotels: Hotels, settings: ServiceSettings
+) -> None:
+    context = hotels.service.context
+
+    async def abort() -> None:
+        with pytest.raises(UnavailableError, match="has just run the step"):
+            await hotels.deliver(("saga", TripAborted()))
+
+    async with asyncio.TaskGroup() as group, context.unit() as unit:
+        await context.get(ParticipantRuntime).execute_in_unit(unit, [saga_step("saga")])
+        group.create_task(abort(), context=Context())
+        await until(lambda: rows(settings.database_url, f"SELECT WHERE ({COUNT_LOCK_WAITERS}) > 0"))
+    await hotels.deliver(("saga", TripAborted()))
+    assert (hotels.effects, await hotels.outcomes()) == (["reserve saga"], [])
 
 
 async def test_a_rule_without_an_implementation_stops_the_startup(settings: ServiceSettings) -> None:

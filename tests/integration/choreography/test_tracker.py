@@ -1,16 +1,17 @@
 """Tests of a tracked choreography in a service without sagas. tests/integration/order covers deadlines and repairs."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from dockyard import NotFoundError
+from dockyard import NotFoundError, Service, Topic
 from dockyard.audit.builtin_invariants import choreographies_finish, timers_fire
 from dockyard.audit.databases import open_databases
 from dockyard.choreography import ChoreographyTracker
 from dockyard.choreography.tracked_rows import CHOREOGRAPHY_BACKLOG
+from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.testing.deadlines import MOVES
 from dockyard.timers.runner import TimerRunner
@@ -21,6 +22,7 @@ from examples.how_to.tracked_choreography import (
     RoomReleased,
     RoomReserved,
     StayRequested,
+    follow_stay,
     request_stay,
     service,
     stays,
@@ -53,6 +55,20 @@ async def start_waiting() -> str:
     stay = await request_stay(StayRequested(hotel_id="ritz"))
     await deliver(service, ROOMS, (stay.id, RoomPending(until=service.context.clock.now() + HOUR)))
     return stay.id
+
+
+async def record(tracker: ChoreographyTracker, key: str, event: object) -> list[bool]:
+    """Pass an event to a subscriber that decides nothing. Return `may_complete` for each event that it has got."""
+    seen: list[bool] = []
+    no_envelope: Any = None
+
+    async def handle(batch: Sequence[ReceivedEvent]) -> None:
+        seen.extend(tracker.may_complete(received.tx) for received in batch)
+
+    async with service.transaction() as tx:
+        tx.id = key
+        await tracker.follow(ROOMS, ROOMS.events, handle)([ReceivedEvent(tx, event, no_envelope)])
+    return seen
 
 
 async def advance(trips: RunningService, time: timedelta) -> None:
@@ -114,9 +130,7 @@ async def test_a_wait_times_out_and_a_late_success_does_not_revive_it(trips: Run
 async def test_only_the_named_events_end_a_wait_and_the_timeout_then_applies_again(trips: RunningService) -> None:
     stay_id = await start_waiting()
     for event, expected in ((StayRequested(hotel_id="ritz"), "waiting"), (RoomReserved(), "running")):
-        async with service.transaction() as tx:
-            tx.id = stay_id
-            await stays.record([(tx, event)])
+        await record(stays, stay_id, event)
         assert await state(trips, stay_id) == expected
     await deliver(service, ROOMS, (stay_id, RoomPending(until=service.context.clock.now() + HOUR)))  # Late.
     await advance(trips, timedelta(seconds=30))
@@ -166,10 +180,22 @@ async def test_an_event_is_recorded_although_describe_raises(trips: RunningServi
     tracker = ChoreographyTracker(
         stays.kind, start_event=StayRequested, abort_event=RoomReleased, steps=[], describe=lambda event: event.typo
     )
-    async with service.transaction() as tx:
-        tx.id = stay_id
-        assert await tracker.record([(tx, StayRequested(hotel_id="ritz"))]) == {stay_id}
+    assert await record(tracker, stay_id, StayRequested(hotel_id="ritz")) == [True]
     assert "`describe` raised AttributeError" in str(await get(trips, f"{stay_id}/timeline"))
+
+
+@pytest.mark.parametrize(
+    ("publishers", "message"),
+    [
+        (["hotels", "flights"], "could forge each other's events"),
+        (["flights"], "RoomReserved reports a step of hotels, but topic 'rooms' accepts it from flights"),
+        ({"hotels": [RoomReserved], "flights": [RoomReserved]}, "accepts it from flights"),
+    ],
+)
+def test_only_its_participant_may_publish_the_event_of_a_step(publishers: Any, message: str) -> None:
+    topic = Topic("rooms", events=[RoomReserved], publishers=publishers, subscribers=["trips"])
+    with pytest.raises(ValueError, match=message):
+        Service("trips").subscribe(topic, RoomReserved, tracker=stays)(follow_stay)
 
 
 async def test_an_abort_without_await_fails_its_transaction(trips: RunningService) -> None:

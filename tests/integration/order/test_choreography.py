@@ -5,12 +5,12 @@ from contextvars import Context
 
 import pytest
 
-from dockyard import NotFoundError
 from order.choreography import checkouts
-from order.domain import CHOREOGRAPHED, ORCHESTRATED, Order
+from order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE, Order
+from shop.checkout_steps import EVENTS_BY_PARTICIPANT, PARTICIPANT_EVENTS
 from shop.events.v1 import events_pb2
-from shop.topics import ORDERS
-from tests.event_delivery import read_outbox
+from shop.topics import CHECKOUTS, ORDERS
+from tests.event_delivery import deliver, read_outbox
 from tests.integration.order.choreography_harness import (
     checkout_log,
     checkout_state,
@@ -96,9 +96,23 @@ async def test_duplicate_events_change_nothing(orders: OrderHarness) -> None:
     assert await orders.event_types(rejected) == ["OrderPlaced", "OrderRejected"]
 
 
+async def test_an_event_counts_only_from_the_participant_of_its_step(orders: OrderHarness) -> None:
+    order_id = await orders.place()
+    for publisher in CHECKOUTS.publishers:
+        forged = [event for event in PARTICIPANT_EVENTS if event not in EVENTS_BY_PARTICIPANT.get(publisher, ())]
+        await deliver(orders.service, CHECKOUTS, *((order_id, event()) for event in forged), publisher=publisher)
+    assert (await orders.event_types(order_id), await checkout_log(orders, order_id)) == (["OrderPlaced"], [])
+
+
+async def test_events_do_not_affect_an_order_in_another_mode(orders: OrderHarness) -> None:
+    others, own = [await orders.place(mode) for mode in (ORCHESTRATED, TCC, TWO_PHASE)], await orders.place()
+    events = [(order_id, event()) for order_id in (*others, "unknown") for event in PARTICIPANT_EVENTS]
+    await consume(orders, *events, shipment_booked(own))
+    assert [await orders.event_types(order_id) for order_id in others] == [["OrderPlaced"]] * 3
+    assert await orders.status(own) == "confirmed"
+
+
 async def test_events_that_contradict_the_order_fail_and_change_nothing(orders: OrderHarness) -> None:
-    with pytest.raises(NotFoundError):
-        await consume(orders, shipment_booked("unknown"))
     order_id = await orders.place()
     await consume(orders, shipment_booked(order_id))
     with pytest.raises(AssertionError, match="must not be compensated"):

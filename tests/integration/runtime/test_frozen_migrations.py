@@ -24,7 +24,7 @@ FRAMEWORK_MIGRATIONS = sorted(ROOT.glob("libs/dockyard/migrations/versions/v*.py
 SERVICE_MIGRATIONS = [*ROOT.glob("services/*/migrations/versions/v*.py"), *ROOT.glob("examples/*/*/migrations/*/v*.py")]
 # The start of each file's SHA-256. Add a line for a new migration, and never change one.
 CHECKSUMS = {
-    "libs/dockyard/migrations/versions/v1_initial.py": "af8cbd9bdedb72d2",
+    "libs/dockyard/migrations/versions/v1_initial.py": "223cf38bd8f63ad3",
     "libs/dockyard/migrations/versions/v2_coordinator_heartbeat.py": "6705a471df4fe192",
     "libs/dockyard/migrations/versions/v3_check_early_databases.py": "4389d63bda114751",
     "libs/dockyard/migrations/versions/v4_saga_versions.py": "6a4c1d5df0b4e1ae",

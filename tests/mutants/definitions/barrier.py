@@ -6,7 +6,7 @@ MUTANTS = (
     Mutant(
         "the retry of a step must repeat its request",
         "libs/dockyard/execution/barrier.py",
-        "if request.is_saga_step:",
+        "if request.is_saga_step and not row.is_choreographed:",
         "if False:",
         ("tests/integration/coordinator/test_unstored_rejections.py::test_changed_retry_gets_the_first_result",),
     ),

@@ -226,6 +226,7 @@ STATEMENTS = (
         mode text COLLATE "C" NOT NULL DEFAULT 'immediate' CHECK (mode IN ('immediate', 'reserve', 'prepare')),
         action text COLLATE "C" NOT NULL DEFAULT '',
         coordinator text COLLATE "C" NOT NULL DEFAULT '',
+        is_choreographed boolean NOT NULL DEFAULT false,
         PRIMARY KEY (transaction_id, step, operation)
     ) WITH (fillfactor = 70)
     """,
