@@ -185,7 +185,7 @@ async def test_undeclared_grpc_method_stops_the_startup(url: str, servicer: Call
             pass
 
 
-class WithAnonymousStream(participant_pb2_grpc.ParticipantServiceServicer):
+class WithAnonymousStream:
     @allow_anyone
     async def Execute(self, requests: Any, context: Any) -> Any:
         pass
