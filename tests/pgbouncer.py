@@ -28,7 +28,7 @@ async def pgbouncer(
         pytest.skip("PgBouncer is not installed")
     server, port, account = urlsplit(url), free_port(), server_user()
     users, configuration = directory / f"pgbouncer-{port}.users", directory / f"pgbouncer-{port}.ini"
-    known = {server.username: server.password, **(passwords or {})}
+    known = {str(server.username): server.password, **(passwords or {})}
     users.write_text("".join(f'"{name}" "{password}"\n' for name, password in known.items()))
     configuration.write_text(
         f"[databases]\n* = host={server.hostname} port={server.port}\n"

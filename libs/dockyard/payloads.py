@@ -152,7 +152,7 @@ class Codec(Generic[T]):
             raise error_type(f"invalid {self.name}: {summary}", fields=fields) from None
         except (json_format.ParseError, msgspec.ValidationError) as error:
             raise _MismatchError(f"invalid {self.name}: {error}") from error
-        except (DecodeError, msgspec.DecodeError) as error:
+        except (DecodeError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise InvalidRequestError(f"invalid {self.name}: {error}") from error
 
 

@@ -10,10 +10,12 @@ from uuid import UUID
 
 import msgspec
 import pydantic
+import pytest
 from google.protobuf import descriptor_pb2
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec
 
 
@@ -137,3 +139,9 @@ def test_any_payload_arrives_unchanged_or_is_refused(value: Any) -> None:
 )
 def test_protobuf_message_arrives_unchanged(value: Any) -> None:
     assert arrivals(value) == [describe(value)] * 2
+
+
+@pytest.mark.parametrize("data", [b'{"name": "\xff"}', b'{"other": ' + b"[" * 100_000], ids=["not-utf-8", "deep"])
+def test_malformed_json_is_an_invalid_request(data: bytes) -> None:
+    with pytest.raises(InvalidRequestError):
+        Codec(dataclasses.make_dataclass("Lamp", [("name", str)])).decode(data)

@@ -187,7 +187,8 @@ def parse_bearer(headers: Sequence[str]) -> str:
     scheme, _, token = headers[0].partition(" ") if len(headers) == 1 else ("", "", "")
     if scheme.lower() != "bearer" or not token.strip():
         raise UnauthenticatedError("this operation needs one header `Authorization: Bearer TOKEN`")
-    return token.strip()
+    # `strip()` would also remove a no-break space, which a service could not forward in the header.
+    return token.strip(" \t")
 
 
 @asynccontextmanager

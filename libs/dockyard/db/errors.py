@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from asyncpg import InternalClientError, InvalidCachedStatementError, PostgresError
+from asyncpg import DataError, InternalClientError, InvalidCachedStatementError, PostgresError
 from sqlalchemy import exc
 
 from dockyard.errors import DockyardError, LockTimeoutError, OverloadedError, UnavailableError
@@ -23,6 +23,11 @@ RETRY_STATES = ("40001", DEADLOCK, STATEMENT_TIMEOUT)
 CONNECTION_LOST_STATES = ("08", "57P", "25P03", "25P04")
 # Out of memory, disk space or connections.
 EXHAUSTED_STATES = ("53",)
+UNSTORABLE_VALUES = {
+    "22001": "a text is too long",
+    "22003": "a number is out of range",
+    **dict.fromkeys(("22021", "22P05"), "a text has a character that cannot be stored, such as NUL"),
+}
 
 
 @contextmanager
@@ -73,6 +78,14 @@ def is_connection_lost(error: BaseException) -> bool:
 def is_pool_stale(error: BaseException) -> bool:
     """Return whether a database error suggests a failover or network fault, which affects all pooled connections."""
     return is_connection_lost(error) or sqlstate(error) == READ_ONLY
+
+
+def describe_unstorable_value(error: BaseException) -> str:
+    """Return why the database or its driver refused a value of the right type, or "" for any other error."""
+    cause = _driver_error(error)
+    if isinstance(cause, DataError) and isinstance(cause.__cause__, OverflowError | UnicodeEncodeError):
+        return "a number is out of range, or a text has a lone surrogate"
+    return UNSTORABLE_VALUES.get(sqlstate(error), "")
 
 
 def sqlstate(error: BaseException | None) -> str:

@@ -32,6 +32,7 @@ from dockyard.auth.routes import (
     identifies_caller,
     record_callers_of_overrides,
 )
+from dockyard.db.errors import describe_unstorable_value
 from dockyard.errors import DockyardError, StartupError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
 from dockyard.http.json_bodies import JsonLimitsMiddleware
@@ -336,14 +337,21 @@ class _MetadataAndMetricsMiddleware:
         except Exception as error:  # The outermost handler: the error is logged and never shown to the client.
             if status:
                 raise  # The response has started, so the server logs the error and closes the connection.
-            log.exception("HTTP request failed", extra={"method": scope["method"], "path": _loggable_path(scope)})
             response = await _respond_to_unhandled(Request(scope), error)
             await response(scope, receive, send_and_record_status)
         return status, stream_started_at or _monotonic()
 
 
 async def _respond_to_unhandled(request: Request, error: Exception) -> Response:
-    """Return the response of the application's own handler for `Exception` or 500, or else problem details."""
+    """Log an error, and return the response of the application's handler for `Exception` or 500, or problem details.
+
+    A value that the database cannot store is taken to be the client's, and gets 400.
+    """
+    fields = {"method": request.method, "path": _loggable_path(request.scope)}
+    if problem := describe_unstorable_value(error):
+        log.warning("HTTP request refused: declare the limit in the route's types", exc_info=error, extra=fields)
+        return problem_response(400, "invalid-request", problem, request.scope)
+    log.error("HTTP request failed", exc_info=error, extra=fields)
     handlers = get_service_app(request).exception_handlers
     if handler := handlers.get(Exception) or handlers.get(500):
         response: Any = await run_in_threadpool(handler, request, error)

@@ -1,6 +1,7 @@
 """Base classes for request and response bodies, and the limits and strict parsing of JSON bodies."""
 
 import json
+import math
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -156,6 +157,8 @@ def _parse_number(text: str) -> float | int:
     JSON Schema and languages with a single number type treat 2.0 as an integer.
     """
     number = float(text)
+    if math.isinf(number):
+        raise InvalidRequestError("a JSON number is beyond the range of a float", code=MALFORMED_BODY)
     return int(number) if number.is_integer() and abs(number) < EXACT_INTEGER_LIMIT else number
 
 

@@ -80,7 +80,7 @@ BODY_CASES: RawHttpCases = {
     "an unknown key": (post(b'{"name":"north","metres":7,"depth":8}'), [422]),
     "NaN": (post(b'{"name":"north","metres":NaN}'), [400]),
     "Infinity": (post(b'{"name":"north","metres":-Infinity}'), [400]),
-    "1e999": (post(b'{"name":"north","metres":1e999}'), [422]),
+    "1e999": (post(b'{"name":"north","metres":1e999}'), [400]),
     "a number of 5,000 digits": (post(b'{"name":"north","metres":%b}' % (b"9" * 5000)), [400]),
     "a lone surrogate": (post(b'{"name":"\\ud800","metres":7}'), [400]),
     "an escaped NUL in a string": (post(b'{"name":"\\u0000","metres":7}'), [201]),

@@ -52,6 +52,6 @@ def test_whole_float_is_parsed_as_an_integer(body: str, value: float) -> None:
     assert parsed == value and type(parsed) is type(value)
 
 
-@pytest.mark.parametrize("body", ["9007199254740993.0", "1e400"])
+@pytest.mark.parametrize("body", ["9007199254740993.0", "1e300"])
 def test_inexact_number_stays_a_float(body: str) -> None:
     assert isinstance(parse_json(body.encode()), float)
