@@ -396,7 +396,7 @@ class Saga(Generic[InputT]):
         and the latest first. Each is reversed once, however many sagas request it. A compensation cannot be reversed,
         so the step must be the pivot or come after it.
 
-        The step is retried and then parked if it cannot list the items: the other saga may still start some, or its log
+        The step is retried and then parked if it cannot list the keys: the other saga may still start some, or its log
         was purged. Without a `for_each`, a choreography or a purged first saga needs no log.
 
         Args:

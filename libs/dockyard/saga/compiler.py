@@ -260,4 +260,8 @@ def _with_saga_options(step: Step, declaration: Declaration, coordinator: str) -
         prefetch = declaration.prefetch if activity.handler else None
         return replace(activity, prefetch=prefetch, group_commit=declaration.group_commit)
 
+    if step.undoes:
+        actions = (other.undoes.action for other in declaration.steps.values() if other.undoes)
+        all_undone = frozenset((action.participant, action.name) for action in actions)
+        step = replace(step, undoes=replace(step.undoes, all_undone=all_undone))
     return replace(step, do=configure(step.do), undo=configure(step.undo), on_pending=configure(step.on_pending))

@@ -176,6 +176,7 @@ class OtherSteps:
         action: The action that those steps call.
         step: Their declared name, or empty for all that call the action.
         saga_id: Returns the id of their saga. None selects the saga whose id has no suffix.
+        all_undone: The participant and the name of each action that the same saga undoes.
         timeout_seconds: The timeout of each attempt to read that saga's log.
     """
 
@@ -184,6 +185,7 @@ class OtherSteps:
     action: Action[Any, Any]
     step: str
     saga_id: Callable[[SagaRun[Any]], str] | None
+    all_undone: frozenset[tuple[str, str]] = frozenset()
     timeout_seconds: float = TIMEOUT_SECONDS
 
 

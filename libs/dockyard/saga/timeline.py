@@ -327,7 +327,7 @@ def _describe_step(
 ) -> StepProgress:
     status, pending = _action_status(target, step), target.state.step_state(step.name).pending
     service, attempts = service_of(step, coordinator), _list_attempts(target, step)
-    activity = step.do if isinstance(step.do, RemoteActivity) else None
+    activity = step.do if isinstance(step.do, RemoteActivity) and not step.undoes else None
     return StepProgress(
         name=step.name,
         service=service,

@@ -61,7 +61,7 @@ def format_time(at: datetime) -> str:
 
 def service_of(step: Step, coordinator: str) -> str:
     """Return the name of the service that executes a step."""
-    return step.do.action.participant if isinstance(step.do, RemoteActivity) else coordinator
+    return step.do.participant if isinstance(step.do, RemoteActivity) and not step.undoes else coordinator
 
 
 def merge_entries(

@@ -13,12 +13,13 @@ from sqlalchemy import text
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError
 from dockyard.participant.action import Action
-from dockyard.saga.definition import InvalidSagaDefinitionError, OtherSteps, SagaPlan
+from dockyard.saga.definition import EXTERNAL, InvalidSagaDefinitionError, OtherSteps, SagaPlan, StepKind
 from dockyard.saga.description import StepDescription, describe_steps
 from dockyard.saga.log import StoredSaga
+from dockyard.saga.log_entries import ConditionDecided
 from dockyard.saga.run import transaction_id_of
 from dockyard.saga.selection import item_key, step_key
-from dockyard.saga.state_machine import SagaState, fold
+from dockyard.saga.state_machine import fold
 from dockyard.saga.step_invoker import ActivityAttempt
 
 SELECT_STEPS = text(
@@ -46,35 +47,52 @@ class StepFinder:
             if stored is not None:
                 instance = stored.instance
                 version = {"saga": instance.saga, "version": instance.version, "steps_hash": instance.steps_hash}
-                calls = _calls_of(wanted.action, json.loads(await connection.scalar(SELECT_STEPS, version)))
-            elif await connection.scalar(IS_CHOREOGRAPHED, {"id": saga_id}):
-                calls = []
-            else:
-                versions = (await connection.execute(SELECT_ALL_STEPS)).column()
-                return _guess_keys(wanted, saga_id, [step for steps in versions for step in json.loads(steps)])
-        if stored is not None and (calls or not is_first):
-            return _list_keys(wanted, saga_id, calls, fold(stored.entries))
-        # A choreography or `Coordinator.call` uses the name of the action.
-        if stored is None and wanted.step not in {"", wanted.action.name}:
-            raise ConflictError(f"{saga_id} is choreographed, so it has no step {wanted.step}: omit `step`")
-        return [wanted.step or wanted.action.name]
+                steps = json.loads(await connection.scalar(SELECT_STEPS, version))
+                if is_first and not _calls_of(wanted.action, steps):
+                    _check_all_are_undone(wanted, saga_id, steps)
+                    return [wanted.step or wanted.action.name]  # In case `Coordinator.call` has sent it.
+                return _list_keys(wanted, stored, _calls_of(wanted.action, steps))
+            if await connection.scalar(IS_CHOREOGRAPHED, {"id": saga_id}):
+                if wanted.step not in {"", wanted.action.name}:
+                    raise ConflictError(f"{saga_id} is choreographed, so it has no step {wanted.step}: omit `step`")
+                return [wanted.action.name]
+            versions = (await connection.execute(SELECT_ALL_STEPS)).column()
+        return _guess_keys(wanted, saga_id, [step for steps in versions for step in json.loads(steps)])
 
 
-def _list_keys(wanted: OtherSteps, saga_id: str, calls: Sequence[StepDescription], state: SagaState) -> list[str]:
+def _check_all_are_undone(wanted: OtherSteps, saga_id: str, steps: Iterable[StepDescription]) -> None:
+    """Refuse to skip an action that a saga lacks, if the saga may have used another action in its place."""
+    calls = (step for step in steps if step["mode"] and step["operation"] == "do" and step["participant"] != EXTERNAL)
+    effects = (step for step in calls if step["has_compensation"] or step["kind"] == StepKind.PIVOT)
+    if kept := [step["key"] for step in effects if (step["participant"], step["action"]) not in wanted.all_undone]:
+        raise ConflictError(
+            f"the saga {saga_id} does not call {wanted.action.name}, and no `undo` reverses its steps"
+            f" {', '.join(kept)}: undo those too, pass `saga_id`, or start another kind of cancellation for it"
+        )
+
+
+def _list_keys(wanted: OtherSteps, stored: StoredSaga, calls: Sequence[StepDescription]) -> list[str]:
     """Return the keys of a saga's steps and items. Undoing a key that was never sent has no effect, and blocks it."""
+    saga_id, state = stored.instance.saga_id, fold(stored.entries)
     if not (steps := [step for step in calls if wanted.step in {"", step["key"]}]):
         names = ", ".join(step["key"] for step in calls) or "none"
         raise ConflictError(f"the saga {saga_id} has no such step; its steps that call {wanted.action.name}: {names}")
+    not_needed = {entry.step for entry in stored.entries if isinstance(entry, ConditionDecided) and not entry.value}
     keys = []
-    for step in steps:
+    for step in (step for step in steps if step["name"] not in not_needed):
         name, key = step["name"], step_key(step["key"], saga_id)
-        if step.get("selector") != "for_each":
-            keys.append(key)
-        elif name in state.results:
-            keys += [item_key(key, item) for item in state.results[name]]
-        elif not (state.outcome or state.undo or state.step_state(name).done):
-            raise ConflictError(f"the saga {saga_id} may still start items of {name}: abort it, or let it continue")
+        items = state.results.get(name, ()) if step.get("selector") == "for_each" else None
+        must_wait = items is not None and name not in state.results
+        if step["kind"] == StepKind.RETRIABLE:  # Blocking a step after the pivot would park its saga.
+            must_wait |= not all(state.step_state(sent).done for sent in _expand(name, items))
+        if must_wait and not (state.outcome or state.undo or state.step_state(name).done):
+            raise ConflictError(f"the saga {saga_id} may still run {name}: abort it, or let it continue")
+        keys += _expand(key, items)
     return keys[::-1]
+
+
+def _expand(key: str, items: Iterable[str] | None) -> list[str]:
+    return [key] if items is None else [item_key(key, item) for item in items]
 
 
 def _guess_keys(wanted: OtherSteps, saga_id: str, stored_steps: Iterable[StepDescription]) -> list[str]:

@@ -40,6 +40,7 @@ class Order:
 
 
 PAY = Action("bank", "pay", request=Payment, result=Payment)
+TRANSFER = Action("bank", "transfer", request=Payment, result=Payment)
 
 
 async def post(tx: Transaction, amount: int) -> None:
@@ -65,6 +66,7 @@ def declare_bank() -> Service:
     async def confirm(tx: Transaction, payment: Payment) -> None: ...
 
     pay.try_(pay.function)
+    bank.action(TRANSFER)(pay.function)
     return bank
 
 
@@ -243,7 +245,7 @@ async def test_undo_does_not_finish_while_the_other_saga_may_start_items(start: 
     async with start(order, cancel) as market:
         order_id = await market.run(order, "", Order((10,), needs_approval=True), "waiting")
         cancel_id = await market.run(cancel, f"{order_id}/cancel", state="parked")
-        assert "may still start items of pay" in await market.parked_reason()
+        assert "may still run pay" in await market.parked_reason()
 
         await market.act("signal", order_id, signal={"amount": 0})
         await until(lambda: market.market.rows("SELECT FROM sagas WHERE outcome = 'completed'"))
@@ -283,6 +285,41 @@ async def test_undo_of_the_wrong_saga_is_parked(start: Start, undoes: str, probl
     async with start(order, revoke) as market:
         await market.run(revoke, f"{await market.run(order, '')}/revoke", Order(undoes=undoes), "parked")
         assert problem in await market.parked_reason()
+
+
+async def test_undo_waits_for_a_step_after_the_pivot_and_cannot_be_skipped_meanwhile(start: Start) -> None:
+    order, cancel = Saga("order", input=Order), Saga("cancel", input=Order)
+    order.step(PAY, lambda run: Payment(1), name="fee", pivot=True, **OPTIONS)
+    order.sleep("cool-off", timedelta(days=1))
+    order.step(PAY, lambda run: Payment(10), **OPTIONS)
+    cancel.undo(PAY, step="fee", pivot=True, **OPTIONS)
+    cancel.undo(PAY, step="pay", **OPTIONS)
+    async with start(order, cancel) as market:
+        order_id = await market.run(order, "", state="waiting")
+        cancel_id = await market.run(cancel, f"{order_id}/cancel", state="parked")
+        assert "may still run pay" in await market.parked_reason()
+        assert (await market.act("skip", cancel_id, evidence="the bank has nothing"))["code"] == "not-skippable"
+
+
+async def test_step_that_was_not_needed_is_not_the_pivot_of_an_undo(start: Start) -> None:
+    order, cancel = Saga("order", input=Order), declare_undo()
+    order.step(PAY, lambda run: Payment(FINAL_AMOUNT), **OPTIONS)
+    order.step(PAY, lambda run: Payment(1), name="tip", when=lambda run: False, **OPTIONS)
+    async with start(order, cancel) as market:
+        await market.run(cancel, f"{await market.run(order, '')}/cancel", state="compensated")
+
+
+@pytest.mark.parametrize(("undoes_both", "state"), [(True, "completed"), (False, "parked")])
+async def test_undo_of_an_action_that_the_saga_lacks_needs_an_undo_of_those_it_has(
+    start: Start, undoes_both: bool, state: str
+) -> None:
+    order, newer, cancel = declare_order(), Saga("newer", input=Order), Saga("cancel", input=Order)
+    newer.step(TRANSFER, lambda run: Payment(1), **OPTIONS)
+    cancel.undo(TRANSFER, pivot=True, **OPTIONS)
+    if undoes_both:
+        cancel.undo(PAY, **OPTIONS)
+    async with start(order, newer, cancel) as market:
+        await market.run(cancel, f"{await market.run(order, '')}/cancel", state=state)
 
 
 async def test_start_that_would_have_no_effect_is_refused(start: Start) -> None:

@@ -31,15 +31,15 @@ MUTANTS = (
     Mutant(
         "undo: the items of the other saga are left out",
         "libs/dockyard/saga/undo.py",
-        "keys += [item_key(key, item) for item in state.results[name]]",
+        "keys += _expand(key, items)",
         "keys.append(key)",
         (f"{LATER_SAGAS}::test_each_saga_has_its_own_effects_and_undo_reverses_those_of_one",),
     ),
     Mutant(
         "undo: it finishes while the other saga may still start items",
         "libs/dockyard/saga/undo.py",
-        "elif not (state.outcome or state.undo or state.step_state(name).done):",
-        "elif False:",
+        "if must_wait and not",
+        "if False and not",
         (f"{LATER_SAGAS}::test_undo_does_not_finish_while_the_other_saga_may_start_items",),
     ),
     Mutant(

@@ -134,7 +134,11 @@ def _choose_step_to_skip(request: OperatorRequest, target: SagaTarget) -> str:
         raise ConflictError(
             f"step {request.step} cannot be skipped; skippable steps: {', '.join(candidates)}", code="not-skippable"
         )
-    return request.step or candidates[0]
+    name = request.step or candidates[0]
+    if target.saga.plan.step(name).undoes and not request.force:
+        problem = f"the keys that {name} must undo are not known, so no evidence can be checked"
+        raise ConflictError(f"{problem}; retry it, or use `force`, which is audited", code="not-skippable")
+    return name
 
 
 def _require_no_outstanding_steps(target: SagaTarget, decision: Decision) -> None:
@@ -180,10 +184,8 @@ def get_closing_failure(target: SagaTarget, decision: Decision) -> Failure | Non
 
 def expect_after_skip(target: SagaTarget, step_name: str) -> list[ExpectedEffect]:
     """Return what the participant's records must show if a skipped step was really done or compensated."""
-    step = target.saga.plan.step(step_name)
-    if step.undoes:  # Its keys are not known, so any effect may be one that it should have reversed.
-        return [ExpectedEffect(step.do.participant, "", is_applied=False)]
-    return [_expect(step.do, completes=target.state.undo is None)] if isinstance(step.do, RemoteActivity) else []
+    activity = target.saga.plan.step(step_name).do
+    return [_expect(activity, completes=target.state.undo is None)] if isinstance(activity, RemoteActivity) else []
 
 
 def expect_after_close(target: SagaTarget, decision: Decision) -> list[ExpectedEffect]:
