@@ -140,7 +140,7 @@ def parse_object(text: str, name: str) -> dict[str, Any]:
     """Parse an operator's signal or result. Raises `InvalidRequestError` unless it is a JSON object."""
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
-    except (msgspec.MsgspecError, UnicodeError) as error:
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise InvalidRequestError(
             f'the {name} must be a JSON object, such as {{"is_approved": true}}: {error}'
         ) from None

@@ -68,7 +68,7 @@ async def receive_webhook(request: Request, body: Annotated[bytes, Security(veri
     """Accept the payment provider's notice that a charge has changed. Each `webhook-id` takes effect once."""
     try:
         changed = msgspec.json.decode(body, type=WebhookBody).data
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise InvalidRequestError(f"the webhook is not about a charge: {error}") from None
     webhook_id = IDEMPOTENCY_KEY.check("webhook-id", request.headers["webhook-id"])
     async with service.rate_limited(REDELIVERY_RATE, webhook_id):

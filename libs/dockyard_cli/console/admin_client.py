@@ -8,7 +8,7 @@ from typing import Any
 
 import httpx
 
-from dockyard.errors import InDoubtError, NotFoundError, UnavailableError
+from dockyard.errors import InDoubtError, InvalidRequestError, NotFoundError, UnavailableError
 from dockyard_cli.admin_api import transaction_path
 from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, ApiResponseError, parse_api_error
 from dockyard_cli.console.replicas import PENDING, Replica, ReplicaFinder
@@ -98,6 +98,8 @@ class AdminClient:
         for replica in await self._ready_replicas(service):
             try:
                 response = await replica.request(self._http, method, path, **request)
+            except httpx.InvalidURL:
+                raise InvalidRequestError("an id or a filter is too long") from None
             except httpx.TransportError as error:
                 if method == "GET" or isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
                     continue

@@ -142,6 +142,9 @@ class BrowserSecurityMiddleware:
         app = self._app
         if scope["type"] == "http" and scope["method"] not in {"GET", "HEAD"} and not _is_same_origin(scope):
             app = PlainTextResponse("This request did not come from a page of the console.", 403)
+        elif scope["type"] == "http" and "multipart/" in Headers(scope=scope).get("content-type", "").lower():
+            # Its charset parameter could produce text that is not valid Unicode.
+            app = PlainTextResponse("The console accepts only URL-encoded forms.", 415)
         await app(scope, receive, send_with_headers)
 
 
