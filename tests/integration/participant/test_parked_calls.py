@@ -135,6 +135,16 @@ async def test_an_expired_key_is_not_used_to_undo_and_each_key_has_its_own_age(u
         assert (await visas.send(UNDO, mode), await visas.leftovers()) == ("done", [])
 
 
+async def test_a_cancel_in_doubt_is_not_repeated_after_the_end_of_the_key_of_its_try(url: str) -> None:
+    async with open_replica(url, Consulate(), declared={"cancel_in_doubt": True}) as visas:
+        await visas.lose_response(DO, RESERVE)
+        await age_keys(visas, 20)
+        visas.consulate.errors_before.append(InDoubtError("500"))
+        assert await visas.send(UNDO, RESERVE) == "in-doubt"
+        await age_keys(visas, 10)
+        assert await visas.send(UNDO, RESERVE) == "call-parked"
+
+
 @pytest.mark.parametrize(
     ("lifetime", "hours", "outcome"),
     [(None, 9000, "done"), (timedelta(days=7), 48, "done"), (timedelta(0), 0, "call-parked")],

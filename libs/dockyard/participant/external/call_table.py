@@ -69,9 +69,11 @@ SELECT_CALLS = text(f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_S
 UPSERT_CALLS = text(
     f"""
     INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
-    SELECT *, CASE WHEN attempted THEN now() END
+    SELECT {_WRITTEN}, action, new_attempts,
+           CASE WHEN attempted OR key_age > 0 THEN now() - make_interval(secs => key_age) END
       FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints, :kinds,
-                  :arguments, :attempted, :actions, :new_attempts) AS calls ({_WRITTEN})
+                  :arguments, :attempted, :actions, :new_attempts, CAST(:key_ages AS float8[]))
+           AS calls ({_WRITTEN}, action, new_attempts, key_age)
     ON CONFLICT (transaction_id, step, operation) DO UPDATE
        SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
            open_attempts = excluded.open_attempts + CASE
@@ -234,6 +236,7 @@ async def save_calls(
         "arguments": [call.argument for call in calls],
         "attempted": [call.attempted or is_new for call, is_new in zip(calls, begins, strict=True)],
         "new_attempts": list(map(int, begins)),
+        "key_ages": [max(call.key_age_seconds, 0.0) for call in calls],
         "attempt_seconds": attempt_seconds,
     }
     await connection.execute(UPSERT_CALLS, values)

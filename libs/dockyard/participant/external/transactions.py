@@ -181,7 +181,8 @@ class CallRecorder:
             case StartCall(kind=CallKind.EXECUTE | CallKind.TRY as kind):
                 return UnfinishedCall(command, kind, command.action.request_codec.encode(command.request))
             case StartCall(kind=CallKind.CANCEL_IN_DOUBT as kind):
-                return UnfinishedCall(command, kind, records.calls[Operation.DO].argument)
+                tried = records.calls[Operation.DO]  # The cancel uses the try's key, so it has the same age.
+                return UnfinishedCall(command, kind, tried.argument, key_age_seconds=tried.key_age_seconds)
             case StartCall(kind=kind):
                 assert action_result is not None, "only an action that has succeeded is confirmed or compensated"
                 return UnfinishedCall(command, kind, action_result.payload or b"")
