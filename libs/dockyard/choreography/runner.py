@@ -25,6 +25,7 @@ from dockyard.errors import (
 )
 from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.execution.fingerprints import Fingerprint
+from dockyard.execution.postgres_barrier import may_be_purged_sql
 from dockyard.execution.results import from_outcome, known_result, record_outcomes, to_stored
 from dockyard.grpc.validation import validate_message
 from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
@@ -36,12 +37,13 @@ from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
 from dockyard.transaction import Transaction
 
+# The records of an unfinished choreography are kept, so it never needs to compensate a step without one.
 SELECT_FOREIGN_STEPS = text(
-    """
-    SELECT transaction_id FROM dockyard.barrier
-      JOIN unnest(:ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
-     WHERE operation = 'do' AND inserted_by = 'do' AND NOT is_choreographed
-    """
+    f"""
+    SELECT id FROM unnest(:ids, :steps) AS wanted (id, name)
+      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, name, 'do', 'do')
+     WHERE coalesce(NOT is_choreographed, {may_be_purged_sql("id")})
+    """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("ids", "steps"))
 
 log = get_logger(__name__)
@@ -114,7 +116,7 @@ class RuleRunner:
             raise UnavailableError("a coordinator has just run the step that this event would compensate")
 
     async def _find_foreign(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> set[str]:
-        """Return the keys of the events whose rule's action was run by a coordinator or by the service's own API."""
+        """Return the keys of the events whose action a coordinator or the service's own API has run, or may have."""
         steps = [self._find_rule(topic, received.event).action.name for received in batch]
         values = {"ids": [received.tx.id for received in batch], "steps": steps}
         return set((await unit.connection.execute(SELECT_FOREIGN_STEPS, values)).column())

@@ -195,9 +195,10 @@ async def test_a_rejected_compensation_fails_its_event_and_can_be_retried(hotels
     assert await hotels.outcomes() == ["a reserved for 100", "a freed 100"]
 
 
-async def test_a_command_older_than_the_retention_period_publishes_no_rejection(hotels: Hotels) -> None:
+async def test_an_event_older_than_the_retention_period_is_ignored(hotels: Hotels) -> None:
     await hotels.scalar("INSERT INTO barrier_purge_watermark VALUES ('trip_0', 'trip_2') RETURNING after")
     await hotels.deliver(("trip_1", TripRequested()), ("trip_1", TripRequested()))
+    await hotels.deliver(("trip_1", TripAborted()))
     assert (hotels.effects, await hotels.outcomes()) == ([], [])
 
 
