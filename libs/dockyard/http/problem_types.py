@@ -163,6 +163,7 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
 }
 
 _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
+    "saga-id-reused": ProblemType("The saga's id belongs to another saga, or to another input.", RELOAD_STATE),
     "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE, DO_NOT_RETRY),
     "already-compensating": ProblemType("The transaction is already being compensated.", RELOAD_STATE),
     "compensated-by-operator": ProblemType("An operator compensated the transaction.", DO_NOT_RETRY),

@@ -10,10 +10,11 @@ from typing import Any
 
 from sqlalchemy import text
 
+from dockyard.db.connection import Rows
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError
 from dockyard.participant.action import Action
-from dockyard.saga.definition import EXTERNAL, InvalidSagaDefinitionError, OtherSteps, SagaPlan, StepKind
+from dockyard.saga.definition import InvalidSagaDefinitionError, OtherSteps, SagaPlan, StepKind
 from dockyard.saga.description import StepDescription, describe_steps
 from dockyard.saga.log import StoredSaga
 from dockyard.saga.log_entries import ConditionDecided
@@ -24,6 +25,12 @@ from dockyard.saga.step_invoker import ActivityAttempt
 
 SELECT_STEPS = text(
     "SELECT steps::text FROM dockyard.saga_versions WHERE (saga, version, steps_hash) = (:saga, :version, :steps_hash)"
+)
+SELECT_LATER_STEPS = text(
+    """
+    SELECT DISTINCT steps::text FROM dockyard.sagas JOIN dockyard.saga_versions USING (saga, version, steps_hash)
+     WHERE saga_id > :id || '/' AND saga_id < :id || '0'
+    """
 )
 SELECT_ALL_STEPS = text("SELECT steps::text FROM dockyard.saga_versions ORDER BY saga, version, steps_hash")
 IS_CHOREOGRAPHED = text("SELECT true FROM dockyard.tracked_choreographies WHERE transaction_id = :id")
@@ -49,25 +56,35 @@ class StepFinder:
                 version = {"saga": instance.saga, "version": instance.version, "steps_hash": instance.steps_hash}
                 steps = json.loads(await connection.scalar(SELECT_STEPS, version))
                 if is_first and not _calls_of(wanted.action, steps):
-                    _check_all_are_undone(wanted, saga_id, steps)
+                    later = _parse_all(await connection.execute(SELECT_LATER_STEPS, {"id": saga_id}))
+                    _check_nothing_is_missed(wanted, saga_id, steps, later)
                     return [wanted.step or wanted.action.name]  # In case `Coordinator.call` has sent it.
                 return _list_keys(wanted, stored, _calls_of(wanted.action, steps))
             if await connection.scalar(IS_CHOREOGRAPHED, {"id": saga_id}):
                 if wanted.step not in {"", wanted.action.name}:
                     raise ConflictError(f"{saga_id} is choreographed, so it has no step {wanted.step}: omit `step`")
                 return [wanted.action.name]
-            versions = (await connection.execute(SELECT_ALL_STEPS)).column()
-        return _guess_keys(wanted, saga_id, [step for steps in versions for step in json.loads(steps)])
+            return _guess_keys(wanted, saga_id, _parse_all(await connection.execute(SELECT_ALL_STEPS)))
 
 
-def _check_all_are_undone(wanted: OtherSteps, saga_id: str, steps: Iterable[StepDescription]) -> None:
-    """Refuse to skip an action that a saga lacks, if the saga may have used another action in its place."""
-    calls = (step for step in steps if step["mode"] and step["operation"] == "do" and step["participant"] != EXTERNAL)
+def _parse_all(versions: Rows) -> list[StepDescription]:
+    return [step for steps in versions.column() for step in json.loads(steps)]
+
+
+def _check_nothing_is_missed(
+    wanted: OtherSteps, saga_id: str, steps: Iterable[StepDescription], later_steps: Iterable[StepDescription]
+) -> None:
+    """Refuse to skip an action that the first saga lacks, if a later saga or another action may have its effect."""
+    if _calls_of(wanted.action, later_steps):
+        raise ConflictError(
+            f"the saga {saga_id} does not call {wanted.action.name}, but a later one does: pass `saga_id`"
+        )
+    calls = (step for step in steps if step["mode"] and step["operation"] == "do")
     effects = (step for step in calls if step["has_compensation"] or step["kind"] == StepKind.PIVOT)
     if kept := [step["key"] for step in effects if (step["participant"], step["action"]) not in wanted.all_undone]:
         raise ConflictError(
             f"the saga {saga_id} does not call {wanted.action.name}, and no `undo` reverses its steps"
-            f" {', '.join(kept)}: undo those too, pass `saga_id`, or start another kind of cancellation for it"
+            f" {', '.join(kept)}: undo those too, or start another kind of cancellation for it"
         )
 
 

@@ -314,12 +314,15 @@ async def test_undo_of_an_action_that_the_saga_lacks_needs_an_undo_of_those_it_h
     start: Start, undoes_both: bool, state: str
 ) -> None:
     order, newer, cancel = declare_order(), Saga("newer", input=Order), Saga("cancel", input=Order)
-    newer.step(TRANSFER, lambda run: Payment(1), **OPTIONS)
+    newer.step(TRANSFER, lambda run: Payment(1), pivot=True, **OPTIONS)
     cancel.undo(TRANSFER, pivot=True, **OPTIONS)
     if undoes_both:
         cancel.undo(PAY, **OPTIONS)
     async with start(order, newer, cancel) as market:
-        await market.run(cancel, f"{await market.run(order, '')}/cancel", state=state)
+        order_id = await market.run(order, "")
+        await market.run(cancel, f"{order_id}/cancel", state=state)
+        await market.run(newer, f"{order_id}/transfer")
+        await market.run(cancel, f"{order_id}/cancel-again", state="parked")
 
 
 async def test_start_that_would_have_no_effect_is_refused(start: Start) -> None:
