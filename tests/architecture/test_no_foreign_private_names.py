@@ -7,8 +7,8 @@ import pytest
 
 from tests.architecture.source_files import callee_name, modules
 
-# Documented by the standard library: parts of named tuples, and `os._exit`.
-PUBLIC = frozenset({"_asdict", "_exit", "_fields", "_make", "_replace"})
+# Documented by the standard library: parts of named tuples, `os._exit` and `sys._current_frames`.
+PUBLIC = frozenset({"_asdict", "_current_frames", "_exit", "_fields", "_make", "_replace"})
 
 
 def is_private(name: str) -> bool:

@@ -5,6 +5,7 @@ thread, but writes the signal's number to the wake-up descriptor at once.
 """
 
 import asyncio
+import faulthandler
 import gc
 import inspect
 import multiprocessing
@@ -73,12 +74,11 @@ class ShutdownWatchdog:
             return
         self._is_armed = True
         seconds = (self._delay_seconds if should_delay else 0) + self._drain_seconds + CLOSE_SECONDS
-        for timer in (
-            threading.Timer(seconds, self._report_and_exit, [seconds]),
-            threading.Timer(seconds + REPORT_SECONDS, _exit_now),
-        ):
-            timer.daemon = True
-            timer.start()
+        timer = threading.Timer(seconds, self._report_and_exit, [seconds])
+        timer.daemon = True
+        timer.start()
+        # This timer exits with 1 even if the log blocks, or if another thread keeps Python's global lock.
+        faulthandler.dump_traceback_later(seconds + REPORT_SECONDS, exit=True, file=os.open(os.devnull, os.O_WRONLY))
 
     def _watch(self, reader: int, loop: asyncio.AbstractEventLoop, wakeup: int, stop: Callable[[bool], None]) -> None:
         while data := os.read(reader, 1):

@@ -338,6 +338,14 @@ def test_a_shutdown_that_hangs_is_forced_and_names_the_cause(point: str, code: s
     assert culprit in str([report["threads"], report["tasks"]])
 
 
+def test_a_shutdown_is_forced_even_if_it_keeps_the_global_lock() -> None:
+    with start_hanging_service(0.1, closing="import re; re.match('(a+)+$', 'a' * 99 + 'b')") as service:
+        try:
+            assert service.wait(WAIT_TIMEOUT_SECONDS) == 1
+        finally:
+            service.kill()
+
+
 def test_sigterm_cancels_the_startup() -> None:
     with start_hanging_service(300, starting="terminate(); await asyncio.Event().wait()") as service:
         assert "stopped during startup" in service.communicate()[1]
