@@ -347,6 +347,12 @@ def test_an_option_that_would_not_work_is_refused_at_the_declaration(options: di
         Service("visas").http_client("consulate", **options)
 
 
+async def test_a_call_without_any_time_limit_is_refused(server: ScriptedHttpServer) -> None:
+    async with server.client(deadline_seconds=None) as client:
+        with pytest.raises(ValueError, match="deadline_seconds"):
+            await client.get("/", timeout=None)
+
+
 async def test_a_request_through_a_proxy_is_retried(server: ScriptedHttpServer) -> None:
     server.script = [status(503), status(200), status(407)]
     async with server.client(proxy=server.url.replace("//", "//ada:secret@"), http2=False) as client:

@@ -116,7 +116,10 @@ class ResilientHttpClient(httpx.AsyncClient):
     async def send(self, request: httpx.Request, *, stream: bool = False, **options: Any) -> httpx.Response:
         """Send an HTTP request under the call policy, with its retries, circuit breaker and bulkhead."""
         request.extensions.setdefault("timeout", self.timeout.as_dict())
-        seconds = self._deadline_seconds or max(DEADLINE_SECONDS, get_attempt_seconds(request) or 0)
+        attempt_seconds = get_attempt_seconds(request) or request.extensions["timeout"].get("read")
+        if not (attempt_seconds or self._deadline_seconds or stream):
+            raise ValueError("every call has a time limit: pass a `timeout`, or give the client `deadline_seconds`")
+        seconds = self._deadline_seconds or max(DEADLINE_SECONDS, attempt_seconds or 0)
         cookies = self._shared_cookies if self._keeps_cookies else httpx.Cookies(self._shared_cookies)
         token = self._call.set(_Call(cookies, stream, seconds))
         try:
