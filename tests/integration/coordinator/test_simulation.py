@@ -98,7 +98,7 @@ async def test_advance_fires_a_repeating_timer_in_order_with_a_timeout_and_is_bo
 
     @loans.service.command()
     async def remind(tx: Transaction, review: Review) -> None:
-        seen.append(describe(await loans.wait(tx.id)))
+        seen.append(describe(await loans.sagas.wait(tx.id, timeout_seconds=0)))
         tx.schedule(remind, review, after=0.8 * DAY, key=tx.id)
 
     async with loans.running(settings):

@@ -115,8 +115,9 @@ async def test_two_replicas_deliver_each_key_once_and_in_order(system: System) -
     async with system.run(system.declare(deliver, **options)) as one, system.run(system.declare(deliver, **options)):
         await publish(one, **{f"k{index}": [0, 1, 2, 3, 4] for index in range(20)})
         await system.wait_for(**{f"k{index}": [0, 1, 2, 4] for index in range(20)})
+        # A delivery's row is deleted after its function has returned.
+        await until(lambda: system.rows("SELECT FROM deferred_messages HAVING count(*) = 0"))
     assert not any(overlaps)
-    assert await system.rows("SELECT * FROM deferred_messages") == []
 
 
 async def test_calls_are_bounded_hold_no_connection_and_continue_the_trace(system: System) -> None:
