@@ -15,8 +15,7 @@ jobs:
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v6
-        # The stage `upgrade` installs an earlier commit.
-        with: {persist-credentials: false, fetch-depth: 0}
+        with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - run: make check-all

@@ -171,9 +171,7 @@ def resolve_transaction_id(coordinators: Sequence[AdminApi], typed: str | None) 
     if is_sortable_id(typed.partition("/")[0]):
         return typed
     query = {"state": "all", "id_prefix": typed, "page_size": str(PREFIX_PAGE_SIZE)}
-    listed = [item for api in coordinators for item in api.get(TRANSACTIONS_PATH, query)["transactions"]]
-    # A replica of an older release ignores `id_prefix`.
-    ids = {item["transaction_id"] for item in listed if item["transaction_id"].startswith(typed)}
+    ids = {item["transaction_id"] for api in coordinators for item in api.get(TRANSACTIONS_PATH, query)["transactions"]}
     # A later saga of a transaction, `ID/suffix`, is not another candidate.
     later_sagas = {key for key in ids if "/" in key and key.partition("/")[0] in {typed, *ids}}
     return choose_id(typed, sorted(ids - later_sagas))

@@ -243,12 +243,13 @@ class SecretsDirectory:
     def write_redis_users(self, get_rules: Callable[[str, str], str]) -> list[Path]:
         """Bring the users in the Redis configuration up to date, and return its path if it was written."""
         with self._lock():
-            old = self._read(REDIS, REDIS_CONFIG_FILE) + "\n"
+            path, old = self._directory / REDIS / REDIS_CONFIG_FILE, self._read(REDIS, REDIS_CONFIG_FILE) + "\n"
             settings, heading, _ = old.partition(REDIS_USERS_HEADING)
-            # Before there were users, every service had the administrator's password.
-            start = settings + heading if heading else re.sub(r"(?m)^requirepass .*\n", "", old) + _new_redis_config()
-            new = start + "".join(f"user {definition}\n" for definition in self.define_redis_users(get_rules))
-            return [] if new == old else [_write_atomically(self._directory / REDIS / REDIS_CONFIG_FILE, new)]
+            if not heading:
+                raise HostEnvironmentError(f"{path} has no heading for the users: delete it to generate a new one")
+            users = "".join(f"user {definition}\n" for definition in self.define_redis_users(get_rules))
+            new = settings + heading + users
+            return [] if new == old else [_write_atomically(path, new)]
 
     def _store_together(self, secrets: Secrets) -> list[Path]:
         """Write secrets that belong together, such as a key pair, unless they exist. Return the new files' paths.
@@ -303,13 +304,9 @@ class SecretsDirectory:
             The database URLs of each service, by service name.
         """
         logins = {name: self._read_login(name, "database_url") for name in self._system.services}
-        owners = {
-            name: self._read_login(owner_directory(name), OWNER_URL_FILE)
-            for name in logins
-            if (self._directory / owner_directory(name) / OWNER_URL_FILE).exists()
-        }
+        owners = {name: self._read_login(owner_directory(name), OWNER_URL_FILE) for name in logins}
         admin_url, hint = self._read(POSTGRES, ADMIN_URL_FILE), f"correct {self._directory / POSTGRES / ADMIN_URL_FILE}"
-        specs = [self._database_spec(name, login, owners.get(name)) for name, login in logins.items()]
+        specs = [self._database_spec(name, login, owners[name]) for name, login in logins.items()]
         provisioned = await provision_databases(admin_url, specs, hint)
         owners = {name: owner for name, owner in owners.items() if provisioned[name].owner}
         await self._check_logins([*logins.values(), *owners.values()])
@@ -325,11 +322,11 @@ class SecretsDirectory:
     def _read_login(self, directory: str, name: str) -> DatabaseLogin:
         return self._parse_login(directory, name, self._read(directory, name))
 
-    def _database_spec(self, service: str, login: DatabaseLogin, owner: DatabaseLogin | None) -> DatabaseSpec:
+    def _database_spec(self, service: str, login: DatabaseLogin, owner: DatabaseLogin) -> DatabaseSpec:
         if login.role != login.database:
             raise HostEnvironmentError(f"{login.path}: the role and the database must have the same name")
-        spec = DatabaseSpec(service, login.database, login.password, owner.password if owner else "")
-        if owner and (owner.role, owner.database) != (spec.owner, spec.name):
+        spec = DatabaseSpec(service, login.database, login.password, owner.password)
+        if (owner.role, owner.database) != (spec.owner, spec.name):
             raise HostEnvironmentError(f"{owner.path}: the role must be {spec.owner}, and the database {spec.name}")
         return spec
 

@@ -5,16 +5,15 @@ CREATE KEYSPACE IF NOT EXISTS cart
 
 -- A cart is one partition. Its rows are never updated, and a read merges them.
 -- A deleted row that comes back merges harmlessly, so tombstones are kept for an hour instead of ten days.
+-- Both blobs have a time to live. The summary outlives the cart, so that a device can continue after the expiry.
 CREATE TABLE IF NOT EXISTS cart.versions (
   customer_id text,
   cart_id text,
   row_id text,
   cart blob,
+  summary blob,
   PRIMARY KEY ((customer_id, cart_id), row_id)
 ) WITH gc_grace_seconds = 3600;
-
--- Both columns have a time to live. The summary outlives the cart, so that a device can continue after the expiry.
-ALTER TABLE cart.versions ADD IF NOT EXISTS summary blob;
 
 -- Finds a customer's carts, to count or delete them.
 CREATE INDEX IF NOT EXISTS versions_by_customer ON cart.versions (customer_id) USING 'sai';

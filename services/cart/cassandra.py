@@ -99,9 +99,9 @@ class CassandraCartStore:
             raise UnavailableError(f"the cart could not be read at consistency {consistency}; retry later") from error
 
     async def _compact(self, key: CartKey, rows: Sequence[Any]) -> Cart:
-        """Return the merge of a cart's rows. Replace them with it if they are many, or if one would never expire."""
+        """Return the merge of a cart's rows. Replace them with it if they are many."""
         cart = _merge_rows(rows)
-        if any(row.cart for row in rows) and (len(rows) > ROWS_MAX or not all(row.summary for row in rows)):
+        if any(row.cart for row in rows) and len(rows) > ROWS_MAX:
             # One replica is enough, because the others keep the old rows until they get this mutation.
             with suppress(*DRIVER_ERRORS):
                 values = (*self._new_row(key, cart), *key, [row.row_id for row in rows])

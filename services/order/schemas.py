@@ -169,7 +169,7 @@ class ErasureOut(ResponseBody):
         description="Up to 20 of the orders that the erasure waits for. It continues within a minute of their end."
     )
     plain_events: int = Field(
-        description="The number of events from before erasure was supported. Their addresses are hidden, but stored."
+        description="The number of events from before a field was marked as personal. Its value is hidden, but stored."
     )
 
 

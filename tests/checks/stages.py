@@ -41,9 +41,6 @@ JAVA = Requirement("Java 17 and Maven", "command -v java && command -v mvn")
 NPM = Requirement("npm", "command -v npm")
 MICROMAMBA = Requirement("micromamba", "command -v micromamba")
 ACTIONLINT = Requirement("actionlint or micromamba", f"command -v actionlint || {MICROMAMBA.probe}")
-# The development version from which CHANGELOG.md describes the upgrade.
-DEVELOPMENT_COMMIT = "538adeeb"
-HISTORY = Requirement("the Git history: run `git fetch --unshallow`", f"git cat-file -e {DEVELOPMENT_COMMIT}")
 
 PYTHON = ".venv/bin/python"
 PYTEST = f"{PYTHON} -m pytest"
@@ -145,12 +142,6 @@ SLOW_STAGES = (
         (Requirement("curl", "command -v curl"),),
     ),
     Stage("tutorial", "The tutorial, in an empty directory", f"{PYTEST} tests/examples/tutorial_checks.py"),
-    Stage(
-        "upgrade",
-        "A project of a development version, with sagas in flight, follows the changelog",
-        f"{PYTEST} tests/upgrade/upgrade_checks.py",
-        (HISTORY,),
-    ),
     Stage(
         "participant",
         "The contract suite in a copy of the shop with a new checkout participant",

@@ -98,20 +98,6 @@ async def test_compaction_keeps_a_row_that_it_did_not_read(cluster: CassandraClu
         assert await store.load(key, ALL) == WITH_LAMP.merge(WITH_MUG)
 
 
-async def test_a_read_gives_a_row_of_the_previous_release_a_time_to_live(
-    cluster: CassandraCluster, store: CartStore, key: CartKey
-) -> None:
-    values = f"'ada', '{key.cart_id}', 'old', 0x{msgspec.json.encode(WITH_MUG).hex()}"
-    insert = f"INSERT INTO cart.versions (customer_id, cart_id, row_id, cart) VALUES ({values})"  # noqa: S608
-    await cluster.nodes[0].query(insert)
-
-    assert await store.load(key, ALL) == await store.load(key, ALL) == WITH_MUG
-
-    select = f"SELECT TTL(cart), TTL(summary) FROM {select_cart(key)}"  # noqa: S608
-    (seconds,) = await cluster.nodes[0].query(select, own_data=True)
-    assert [round(ttl / 86_400) for ttl in seconds] == [30, 360]
-
-
 async def test_a_cart_in_use_keeps_the_items_of_its_expired_rows(
     store: CassandraCartStore, key: CartKey, abandon: Abandon
 ) -> None:

@@ -8,7 +8,6 @@ the same in every release. Requests are the same if either digest is. See ADR 61
 import dataclasses
 import hashlib
 from collections.abc import Callable, Mapping, Set
-from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
 from enum import Enum
@@ -42,24 +41,18 @@ class Fingerprint(msgspec.Struct, frozen=True):
 
     Attributes:
         stored: One or more SHA-256 digests, joined. This is written to the idempotency record.
-        legacy: The digest of the encoded request, which early versions of Dockyard stored. It is only compared.
     """
 
     stored: bytes = b""
-    legacy: bytes = b""
 
     def matches(self, stored: bytes) -> bool:
         """Return whether the fingerprint in an idempotency record is that of this request."""
-        shares_digest = not set(_split(stored)).isdisjoint(_split(self.stored + self.legacy))
+        shares_digest = not set(_split(stored)).isdisjoint(_split(self.stored))
         return shares_digest or stored == self.stored
 
     def prefixed(self, prefix: bytes) -> "Fingerprint":
         """Return the fingerprint of this request together with further content that must be equal."""
-
-        def combine(digests: bytes) -> bytes:
-            return b"".join(hashlib.sha256(prefix + digest).digest() for digest in _split(digests))
-
-        return Fingerprint(combine(self.stored), combine(self.legacy))
+        return Fingerprint(b"".join(hashlib.sha256(prefix + digest).digest() for digest in _split(self.stored)))
 
 
 def fingerprint_of(request: object, prefix: bytes = b"", declared: object = None) -> Fingerprint:
@@ -73,9 +66,7 @@ def fingerprint_of(request: object, prefix: bytes = b"", declared: object = None
     Raises:
         TypeError: If a value has a type that cannot be written as JSON.
     """
-    meaning = hashlib.sha256(b"meaning\0" + prefix + ascii(_meaning(request, declared)).encode()).digest()
-    encoded = _legacy_encoding(request)
-    return Fingerprint(meaning, b"" if encoded is None else hashlib.sha256(prefix + encoded).digest())
+    return Fingerprint(hashlib.sha256(b"meaning\0" + prefix + ascii(_meaning(request, declared)).encode()).digest())
 
 
 def with_http_digest(fingerprint: Fingerprint, key: str | None, operation: str) -> Fingerprint:
@@ -86,7 +77,7 @@ def with_http_digest(fingerprint: Fingerprint, key: str | None, operation: str) 
     """
     if not isinstance(key, ClientKey) or key.first_uses.setdefault(operation, fingerprint.stored) != fingerprint.stored:
         return fingerprint
-    return Fingerprint(fingerprint.stored + key.http_digest, fingerprint.legacy)
+    return Fingerprint(fingerprint.stored + key.http_digest)
 
 
 def _split(digests: bytes) -> list[bytes]:
@@ -188,15 +179,3 @@ def _plain_default(field: Any) -> Callable[[], Any] | None:
     if field.default_factory not in NO_DEFAULT:
         return partial(field.default_factory)
     return None if field.default in NO_DEFAULT else lambda: field.default
-
-
-def _legacy_encoding(request: object) -> bytes | None:
-    if request is None or isinstance(request, bytes):
-        return request or b""
-    if isinstance(request, Message):
-        return request.SerializeToString(deterministic=True)
-    with suppress(TypeError, ValueError):  # No such request was stored.
-        if isinstance(request, pydantic.BaseModel):
-            return request.model_dump_json(by_alias=True).encode()
-        return msgspec.json.encode(request)
-    return None

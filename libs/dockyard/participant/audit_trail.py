@@ -72,7 +72,7 @@ class TrailOutcome(StrEnum):
     """The kinds of outcome of a command at a participant.
 
     Attributes:
-        PENDING: The command has not finished, or the participant does not report outcomes.
+        PENDING: The command has not finished.
         APPLIED: It has taken effect.
         REJECTED: It was rejected, and has no effect.
         NO_EFFECT: It succeeded, and there was nothing to undo or to confirm.
@@ -275,11 +275,7 @@ class _StepRecords:
             return TrailOutcome.NO_EFFECT, f"nothing to confirm for {self.step}", ""
         if result.payload is None:
             return *self._describe_empty_undo(record), ""
-        detail = self._describe_result(result.payload)
-        if self.action.is_external and result.finished_at is None:
-            # Earlier releases recorded only when the call began.
-            detail = "; ".join(filter(None, (detail, "the time is that of the first attempt")))
-        return TrailOutcome.APPLIED, self._label(operation), detail
+        return TrailOutcome.APPLIED, self._label(operation), self._describe_result(result.payload)
 
     def _describe_empty_undo(self, undo: _CommandRecord) -> tuple[TrailOutcome, str]:
         action = self.records.get(Operation.DO)

@@ -16,7 +16,7 @@ from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError, UnknownContractError
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
@@ -137,10 +137,7 @@ class CoordinatorClient:
     async def list_retained(self, after: str, upto: str) -> Sequence[str]:
         """Request one page of the transactions in a range whose records may not be purged."""
         request = coordination_pb2.ListRetainedRequest(after=after, upto=upto)
-        try:
-            response = await self._peer.read(self._stub.ListRetained, request, COORDINATOR_TIMEOUT_SECONDS)
-        except InvalidRequestError as error:
-            raise UnknownContractError(f"the coordinator's release lacks ListRetained: {error.message}") from error
+        response = await self._peer.read(self._stub.ListRetained, request, COORDINATOR_TIMEOUT_SECONDS)
         return tuple(response.transaction_ids)
 
     async def wake(self, transaction_ids: Sequence[str]) -> None:

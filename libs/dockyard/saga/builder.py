@@ -792,8 +792,8 @@ def _check_external(function: Callable[..., Any], *parameter_names: str) -> None
         check_handler(function, *parameter_names)
     except TypeError as error:
         raise TypeError(
-            f"{error}. To keep a function that takes only `run`, pass `idempotent=True` to `external`: do so if the"
-            " call is idempotent by its nature, and in a version whose sagas began with such a function"
+            f"{error}. If the call is idempotent by its nature, pass `idempotent=True` to `external`, and take only"
+            " `run`"
         ) from None
 
 

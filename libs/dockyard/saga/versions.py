@@ -1,8 +1,7 @@
 """The stored steps of each saga version, which decide whether a replica may start and which sagas it may run.
 
 Each saga's row has the hash of the steps that it started with, and the table `saga_versions` has the steps for each
-hash. A saga from before these were stored has the empty hash, which stands for the first declaration of its version.
-The rows of `saga_versions` never change, so a replica reads them only at startup. See ADR 62.
+hash. The rows of `saga_versions` never change, so a replica reads them only at startup. See ADR 62.
 """
 
 import hashlib
@@ -26,7 +25,6 @@ from dockyard.saga.log_entries import AnyLogEntry, ForceClosed, Parked
 from dockyard.saga.postgres_log import append_records
 from dockyard.telemetry.logs import get_logger
 
-FIRST_DECLARATION = ""
 ABANDONED = "its steps are no longer declared"
 
 INSERT_VERSION = text(
@@ -35,7 +33,6 @@ INSERT_VERSION = text(
     VALUES (:saga, :version, :steps_hash, CAST(:steps AS text)::jsonb) ON CONFLICT DO NOTHING
     """
 )
-SELECT_FIRST_DECLARATIONS = text("SELECT saga, version, steps::text FROM dockyard.saga_versions WHERE steps_hash = ''")
 INSERT_RELEASE = text(
     "INSERT INTO dockyard.saga_releases (versions_hash) VALUES (:versions_hash) ON CONFLICT DO NOTHING"
 )
@@ -47,18 +44,10 @@ SELECT_UNFINISHED = text(
                    count(*) FILTER (WHERE status = 'waiting') AS waiting, min(started_at) AS oldest_started_at
               FROM dockyard.sagas WHERE status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting'
              GROUP BY saga, version, steps_hash) AS unfinished
-      LEFT JOIN dockyard.saga_versions USING (saga, version, steps_hash)
+      JOIN dockyard.saga_versions USING (saga, version, steps_hash)
      ORDER BY saga, version, oldest_started_at
     """
 )
-SELECT_OTHER_LOGGED_STEPS = text(
-    """
-    SELECT DISTINCT entry->>'step' FROM dockyard.sagas JOIN dockyard.saga_log USING (saga_id)
-     WHERE (status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting')
-       AND saga = :saga AND version = :version AND steps_hash = '' AND entry->>'step' <> ALL(:names)
-     ORDER BY 1
-    """
-).bindparams(*text_arrays("names"))
 SELECT_LOG_ENDS = text(
     """
     SELECT saga_id, status, (SELECT coalesce(max(seq), 0) FROM dockyard.saga_log WHERE saga_id = sagas.saga_id)
@@ -88,12 +77,12 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class UnfinishedSagas:
-    """The unfinished sagas that started with the same steps. `steps` is None if no replica has stored them."""
+    """The unfinished sagas that started with the same steps."""
 
     saga: str
     version: int
     steps_hash: str
-    steps: Sequence[StepDescription] | None
+    steps: Sequence[StepDescription]
     total: int
     parked: int
     waiting: int
@@ -105,7 +94,6 @@ class DeclaredSagas:
 
     Args:
         sagas: The definitions by name and version.
-        first_declarations: The steps that were stored first for each of those versions.
 
     Attributes:
         sagas: The definitions by name and version. For a stored saga, use `find`.
@@ -113,18 +101,11 @@ class DeclaredSagas:
         hashes: The hash of those steps, which a new saga is stored with.
     """
 
-    def __init__(
-        self,
-        sagas: Mapping[SagaVersion, CompiledSaga],
-        first_declarations: Mapping[SagaVersion, Sequence[StepDescription]],
-    ) -> None:
+    def __init__(self, sagas: Mapping[SagaVersion, CompiledSaga]) -> None:
         self.sagas = sagas
         self.steps = {key: describe_steps(saga.plan) for key, saga in sagas.items()}
         self.hashes = {key: _hash(steps) for key, steps in self.steps.items()}
         self._runnable = {(*key, steps_hash): sagas[key] for key, steps_hash in self.hashes.items()}
-        for key, steps in self.steps.items():
-            if first_declarations.get(key) == steps:
-                self._runnable[*key, FIRST_DECLARATION] = sagas[key]
 
     def find(self, saga: str, version: int, steps_hash: str) -> CompiledSaga | None:
         """Return the definition with which a stored saga started, or None if this replica lacks it."""
@@ -142,14 +123,7 @@ class DeclaredSagas:
             return []
         if key not in self.sagas:
             return ["the version is not declared"]
-        if unfinished.steps:
-            differences = find_differences(unfinished.steps, self.steps[key])
-        else:
-            external = (step.name for step in self.sagas[key].plan.steps if step.is_external)
-            differences = [
-                f"step {name} needs `idempotent=True` for the sagas of an earlier release" for name in external
-            ]
-        return differences or ["the steps have changed"]
+        return find_differences(unfinished.steps, self.steps[key]) or ["the steps have changed"]
 
 
 async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, CompiledSaga]) -> DeclaredSagas:
@@ -158,19 +132,15 @@ async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, Co
     Raises:
         StartupError: If the replica redefines or drops a version that has unfinished sagas. Nothing is stored then.
     """
+    declared = DeclaredSagas(sagas)
     async with context.database.transaction() as connection:
-        new_versions = await _insert_versions(connection, sagas)
-        rows = await connection.execute(SELECT_FIRST_DECLARATIONS)
-        declared = DeclaredSagas(sagas, {(saga, version): json.loads(steps) for saga, version, steps in rows})
+        await _insert_versions(connection, declared)
         versions_hash = _hash(sorted(declared.hashes.items()))
         is_new_release = await connection.count(INSERT_RELEASE, {"versions_hash": versions_hash}) == 1
         all_unfinished = await list_unfinished(connection)
         problems = []
         for unfinished in all_unfinished:
-            if (unfinished.saga, unfinished.version) in new_versions and unfinished.steps_hash == FIRST_DECLARATION:
-                problem = await _find_adoption_problem(connection, declared, unfinished)
-            else:
-                problem = _find_problem(declared, unfinished, all_unfinished, is_new_release=is_new_release)
+            problem = _find_problem(declared, unfinished, all_unfinished, is_new_release=is_new_release)
             if problem and context.settings.abandon_changed_sagas:
                 await _abandon(connection, unfinished, context.clock.now())
             elif problem:
@@ -187,7 +157,7 @@ async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, Co
 async def list_unfinished(connection: Connection) -> list[UnfinishedSagas]:
     """Count the sagas that have not ended, by name, version and steps."""
     return [
-        UnfinishedSagas(saga, version, steps_hash, json.loads(steps) if steps else None, *numbers)
+        UnfinishedSagas(saga, version, steps_hash, json.loads(steps), *numbers)
         for saga, version, steps_hash, steps, *numbers in await connection.execute(SELECT_UNFINISHED)
     ]
 
@@ -196,19 +166,13 @@ def _hash(value: object) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
-async def _insert_versions(connection: Connection, sagas: Mapping[SagaVersion, CompiledSaga]) -> set[SagaVersion]:
-    """Store the steps that are not stored yet, and return the versions that had no declaration before."""
-    new_versions = set()
-    for name, version in sorted(sagas):  # So that replicas that start together lock the rows in the same order.
-        plan = sagas[name, version].plan
-        steps = describe_steps(plan)
-        row = {"saga": name, "version": version, "steps": json.dumps(steps)}
-        # A saga without a hash has no records of its external steps, so their compensations would be left out.
-        fits_older_sagas = not any(step.is_external for step in plan.steps)
-        if fits_older_sagas and await connection.count(INSERT_VERSION, {**row, "steps_hash": FIRST_DECLARATION}):
-            new_versions.add((name, version))
-        await connection.execute(INSERT_VERSION, {**row, "steps_hash": _hash(steps)})
-    return new_versions
+async def _insert_versions(connection: Connection, declared: DeclaredSagas) -> None:
+    # Sorted, so that replicas that start together lock the rows in the same order.
+    for (name, version), steps_hash in sorted(declared.hashes.items()):
+        steps = json.dumps(declared.steps[name, version])
+        await connection.execute(
+            INSERT_VERSION, {"saga": name, "version": version, "steps_hash": steps_hash, "steps": steps}
+        )
 
 
 async def _drop_calls_of_removed_steps(connection: Connection, declared: DeclaredSagas) -> None:
@@ -238,30 +202,17 @@ def _find_problem(
     if any(other.version == version and declared.find(name, version, other.steps_hash) for other in same_name):
         return ""
     next_version = max(*declared_versions, *(other.version for other in same_name)) + 1
-    return _describe_redefinition(unfinished, declared.find_differences(unfinished), next_version)
-
-
-async def _find_adoption_problem(connection: Connection, declared: DeclaredSagas, unfinished: UnfinishedSagas) -> str:
-    """Return a problem if the logs of sagas without stored steps name a step that the first declaration lacks."""
-    names = [step["name"] for step in declared.steps[unfinished.saga, unfinished.version]]
-    params = {"saga": unfinished.saga, "version": unfinished.version, "names": names}
-    removed = (await connection.execute(SELECT_OTHER_LOGGED_STEPS, params)).column()
-    differences = [f"step {name} was removed" for name in removed]
-    next_version = max(number for saga, number in declared.sagas if saga == unfinished.saga) + 1
-    return _describe_redefinition(unfinished, differences, next_version) if differences else ""
+    differences = "; ".join(declared.find_differences(unfinished))
+    return (
+        f"{_describe(unfinished)}, but is declared with other steps: {differences}."
+        f" Restore its steps, declare the changed saga with `version={next_version}`,"
+        " and pass both to `service.coordinator`."
+    )
 
 
 def _describe(unfinished: UnfinishedSagas) -> str:
     count = "1 unfinished saga" if unfinished.total == 1 else f"{unfinished.total} unfinished sagas"
     return f"Version {unfinished.version} of saga {unfinished.saga} has {count}"
-
-
-def _describe_redefinition(unfinished: UnfinishedSagas, differences: Sequence[str], next_version: int) -> str:
-    return (
-        f"{_describe(unfinished)}, but is declared with other steps: {'; '.join(differences)}."
-        f" Restore its steps, declare the changed saga with `version={next_version}`,"
-        " and pass both to `service.coordinator`."
-    )
 
 
 async def _abandon(connection: Connection, unfinished: UnfinishedSagas, now: datetime) -> None:

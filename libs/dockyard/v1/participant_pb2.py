@@ -24,63 +24,59 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64ockyard/v1/participant.proto\x12\x0b\x64ockyard.v1\"\xec\x02\n\x07\x43ommand\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x02 \x01(\t\x12\x0c\n\x04step\x18\x03 \x01(\t\x12)\n\toperation\x18\x04 \x01(\x0e\x32\x16.dockyard.v1.Operation\x12(\n\x04mode\x18\x05 \x01(\x0e\x32\x1a.dockyard.v1.ExecutionMode\x12\x0f\n\x07request\x18\x06 \x01(\x0c\x12\x13\n\x0b\x63oordinator\x18\x07 \x01(\t\x12\x17\n\x0fhold_timeout_ms\x18\x08 \x01(\x05\x12\x14\n\x0ctime_left_ms\x18\t \x01(\x03\x12\x1a\n\x0ewait_for_locks\x18\n \x01(\x08\x42\x02\x18\x01\x12\x0f\n\x07\x61ttempt\x18\x0b \x01(\x05\x12\x13\n\x0btraceparent\x18\x0c \x01(\t\x12\x12\n\ntracestate\x18\r \x01(\t\x12\x0f\n\x07\x62\x61ggage\x18\x0e \x01(\t\x12\x1a\n\x12needs_compensation\x18\x0f \x01(\x08\"w\n\x06Result\x12\x10\n\x06result\x18\x01 \x01(\x0cH\x00\x12+\n\trejection\x18\x02 \x01(\x0b\x32\x16.dockyard.v1.RejectionH\x00\x12#\n\x05\x66\x61ult\x18\x03 \x01(\x0b\x32\x12.dockyard.v1.FaultH\x00\x42\t\n\x07outcome\"\xa0\x01\n\tRejection\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x34\n\x07\x64\x65tails\x18\x03 \x03(\x0b\x32#.dockyard.v1.Rejection.DetailsEntry\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x1a.\n\x0c\x44\x65tailsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa8\x01\n\x05\x46\x61ult\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.dockyard.v1.FaultKind\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x16\n\x0eretry_after_ms\x18\x04 \x01(\x05\x12\x15\n\twaits_for\x18\x05 \x01(\tB\x02\x18\x01\x12+\n\x07pending\x18\x06 \x01(\x0b\x32\x1a.dockyard.v1.PendingAction\"\x8f\x01\n\rPendingAction\x12\x14\n\x0ctime_left_ms\x18\x01 \x01(\x03\x12\x38\n\x07\x64\x65tails\x18\x02 \x03(\x0b\x32\'.dockyard.v1.PendingAction.DetailsEntry\x1a.\n\x0c\x44\x65tailsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbb\x01\n\nTrailEvent\x12\x12\n\nat_unix_ms\x18\x01 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x04 \x01(\t\x12)\n\toperation\x18\x05 \x01(\x0e\x32\x16.dockyard.v1.Operation\x12*\n\x07outcome\x18\x06 \x01(\x0e\x32\x19.dockyard.v1.TrailOutcome\x12\x0f\n\x07\x61ttempt\x18\x07 \x01(\x05\"Q\n\x0cHoldInterval\x12\x13\n\x0b\x64\x65scription\x18\x01 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x02 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x03 \x01(\x03\"@\n\x0c\x41\x63tiveEffect\x12\x13\n\x0b\x64\x65scription\x18\x01 \x01(\t\x12\x0c\n\x04step\x18\x02 \x01(\t\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\"\x9d\x01\n\x05Trail\x12\'\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x17.dockyard.v1.TrailEvent\x12(\n\x05holds\x18\x02 \x03(\x0b\x32\x19.dockyard.v1.HoldInterval\x12\x31\n\x0e\x61\x63tive_effects\x18\x03 \x03(\x0b\x32\x19.dockyard.v1.ActiveEffect\x12\x0e\n\x06purged\x18\x04 \x01(\x08\"P\n\x0e\x45xecuteRequest\x12&\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x14.dockyard.v1.Command\x12\x16\n\x0e\x66irst_sequence\x18\x02 \x01(\x03\"\x83\x01\n\x0f\x45xecuteResponse\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.dockyard.v1.Result\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x1c\n\x14responded_at_unix_ms\x18\x03 \x01(\x03\x12\x19\n\x11pending_sequences\x18\x04 \x03(\x03\"=\n\x13\x45xecuteBatchRequest\x12&\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x14.dockyard.v1.Command\"Z\n\x14\x45xecuteBatchResponse\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.dockyard.v1.Result\x12\x1c\n\x14responded_at_unix_ms\x18\x02 \x01(\x03\")\n\x0fGetTrailRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"5\n\x10GetTrailResponse\x12!\n\x05trail\x18\x01 \x01(\x0b\x32\x12.dockyard.v1.Trail*c\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x10\n\x0cOPERATION_DO\x10\x01\x12\x12\n\x0eOPERATION_UNDO\x10\x02\x12\x15\n\x11OPERATION_CONFIRM\x10\x03*g\n\rExecutionMode\x12\x1e\n\x1a\x45XECUTION_MODE_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x45XECUTION_MODE_RESERVE\x10\x01\x12\x1a\n\x16\x45XECUTION_MODE_PREPARE\x10\x02*\\\n\tFaultKind\x12\x1a\n\x16\x46\x41ULT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x46\x41ULT_KIND_UNAVAILABLE\x10\x01\x12\x17\n\x13\x46\x41ULT_KIND_IN_DOUBT\x10\x02*\x9c\x01\n\x0cTrailOutcome\x12\x1d\n\x19TRAIL_OUTCOME_UNSPECIFIED\x10\x00\x12\x19\n\x15TRAIL_OUTCOME_APPLIED\x10\x01\x12\x1a\n\x16TRAIL_OUTCOME_REJECTED\x10\x02\x12\x1b\n\x17TRAIL_OUTCOME_NO_EFFECT\x10\x03\x12\x19\n\x15TRAIL_OUTCOME_UNKNOWN\x10\x04\x32\xfc\x01\n\x12ParticipantService\x12H\n\x07\x45xecute\x12\x1b.dockyard.v1.ExecuteRequest\x1a\x1c.dockyard.v1.ExecuteResponse(\x01\x30\x01\x12S\n\x0c\x45xecuteBatch\x12 .dockyard.v1.ExecuteBatchRequest\x1a!.dockyard.v1.ExecuteBatchResponse\x12G\n\x08GetTrail\x12\x1c.dockyard.v1.GetTrailRequest\x1a\x1d.dockyard.v1.GetTrailResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64ockyard/v1/participant.proto\x12\x0b\x64ockyard.v1\"\xd0\x02\n\x07\x43ommand\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x02 \x01(\t\x12\x0c\n\x04step\x18\x03 \x01(\t\x12)\n\toperation\x18\x04 \x01(\x0e\x32\x16.dockyard.v1.Operation\x12(\n\x04mode\x18\x05 \x01(\x0e\x32\x1a.dockyard.v1.ExecutionMode\x12\x0f\n\x07request\x18\x06 \x01(\x0c\x12\x13\n\x0b\x63oordinator\x18\x07 \x01(\t\x12\x17\n\x0fhold_timeout_ms\x18\x08 \x01(\x05\x12\x14\n\x0ctime_left_ms\x18\t \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\n \x01(\x05\x12\x13\n\x0btraceparent\x18\x0b \x01(\t\x12\x12\n\ntracestate\x18\x0c \x01(\t\x12\x0f\n\x07\x62\x61ggage\x18\r \x01(\t\x12\x1a\n\x12needs_compensation\x18\x0e \x01(\x08\"w\n\x06Result\x12\x10\n\x06result\x18\x01 \x01(\x0cH\x00\x12+\n\trejection\x18\x02 \x01(\x0b\x32\x16.dockyard.v1.RejectionH\x00\x12#\n\x05\x66\x61ult\x18\x03 \x01(\x0b\x32\x12.dockyard.v1.FaultH\x00\x42\t\n\x07outcome\"\xa0\x01\n\tRejection\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x34\n\x07\x64\x65tails\x18\x03 \x03(\x0b\x32#.dockyard.v1.Rejection.DetailsEntry\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x1a.\n\x0c\x44\x65tailsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x91\x01\n\x05\x46\x61ult\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.dockyard.v1.FaultKind\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x16\n\x0eretry_after_ms\x18\x04 \x01(\x05\x12+\n\x07pending\x18\x05 \x01(\x0b\x32\x1a.dockyard.v1.PendingAction\"\x8f\x01\n\rPendingAction\x12\x14\n\x0ctime_left_ms\x18\x01 \x01(\x03\x12\x38\n\x07\x64\x65tails\x18\x02 \x03(\x0b\x32\'.dockyard.v1.PendingAction.DetailsEntry\x1a.\n\x0c\x44\x65tailsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbb\x01\n\nTrailEvent\x12\x12\n\nat_unix_ms\x18\x01 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x04 \x01(\t\x12)\n\toperation\x18\x05 \x01(\x0e\x32\x16.dockyard.v1.Operation\x12*\n\x07outcome\x18\x06 \x01(\x0e\x32\x19.dockyard.v1.TrailOutcome\x12\x0f\n\x07\x61ttempt\x18\x07 \x01(\x05\"Q\n\x0cHoldInterval\x12\x13\n\x0b\x64\x65scription\x18\x01 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x02 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x03 \x01(\x03\"@\n\x0c\x41\x63tiveEffect\x12\x13\n\x0b\x64\x65scription\x18\x01 \x01(\t\x12\x0c\n\x04step\x18\x02 \x01(\t\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\"\x9d\x01\n\x05Trail\x12\'\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x17.dockyard.v1.TrailEvent\x12(\n\x05holds\x18\x02 \x03(\x0b\x32\x19.dockyard.v1.HoldInterval\x12\x31\n\x0e\x61\x63tive_effects\x18\x03 \x03(\x0b\x32\x19.dockyard.v1.ActiveEffect\x12\x0e\n\x06purged\x18\x04 \x01(\x08\"P\n\x0e\x45xecuteRequest\x12&\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x14.dockyard.v1.Command\x12\x16\n\x0e\x66irst_sequence\x18\x02 \x01(\x03\"\x83\x01\n\x0f\x45xecuteResponse\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.dockyard.v1.Result\x12\x11\n\tsequences\x18\x02 \x03(\x03\x12\x1c\n\x14responded_at_unix_ms\x18\x03 \x01(\x03\x12\x19\n\x11pending_sequences\x18\x04 \x03(\x03\"=\n\x13\x45xecuteBatchRequest\x12&\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x14.dockyard.v1.Command\"Z\n\x14\x45xecuteBatchResponse\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.dockyard.v1.Result\x12\x1c\n\x14responded_at_unix_ms\x18\x02 \x01(\x03\")\n\x0fGetTrailRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"5\n\x10GetTrailResponse\x12!\n\x05trail\x18\x01 \x01(\x0b\x32\x12.dockyard.v1.Trail*c\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x10\n\x0cOPERATION_DO\x10\x01\x12\x12\n\x0eOPERATION_UNDO\x10\x02\x12\x15\n\x11OPERATION_CONFIRM\x10\x03*g\n\rExecutionMode\x12\x1e\n\x1a\x45XECUTION_MODE_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x45XECUTION_MODE_RESERVE\x10\x01\x12\x1a\n\x16\x45XECUTION_MODE_PREPARE\x10\x02*\\\n\tFaultKind\x12\x1a\n\x16\x46\x41ULT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x46\x41ULT_KIND_UNAVAILABLE\x10\x01\x12\x17\n\x13\x46\x41ULT_KIND_IN_DOUBT\x10\x02*\x9c\x01\n\x0cTrailOutcome\x12\x1d\n\x19TRAIL_OUTCOME_UNSPECIFIED\x10\x00\x12\x19\n\x15TRAIL_OUTCOME_APPLIED\x10\x01\x12\x1a\n\x16TRAIL_OUTCOME_REJECTED\x10\x02\x12\x1b\n\x17TRAIL_OUTCOME_NO_EFFECT\x10\x03\x12\x19\n\x15TRAIL_OUTCOME_UNKNOWN\x10\x04\x32\xfc\x01\n\x12ParticipantService\x12H\n\x07\x45xecute\x12\x1b.dockyard.v1.ExecuteRequest\x1a\x1c.dockyard.v1.ExecuteResponse(\x01\x30\x01\x12S\n\x0c\x45xecuteBatch\x12 .dockyard.v1.ExecuteBatchRequest\x1a!.dockyard.v1.ExecuteBatchResponse\x12G\n\x08GetTrail\x12\x1c.dockyard.v1.GetTrailRequest\x1a\x1d.dockyard.v1.GetTrailResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dockyard.v1.participant_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_COMMAND'].fields_by_name['wait_for_locks']._loaded_options = None
-  _globals['_COMMAND'].fields_by_name['wait_for_locks']._serialized_options = b'\030\001'
   _globals['_REJECTION_DETAILSENTRY']._loaded_options = None
   _globals['_REJECTION_DETAILSENTRY']._serialized_options = b'8\001'
-  _globals['_FAULT'].fields_by_name['waits_for']._loaded_options = None
-  _globals['_FAULT'].fields_by_name['waits_for']._serialized_options = b'\030\001'
   _globals['_PENDINGACTION_DETAILSENTRY']._loaded_options = None
   _globals['_PENDINGACTION_DETAILSENTRY']._serialized_options = b'8\001'
-  _globals['_OPERATION']._serialized_start=1982
-  _globals['_OPERATION']._serialized_end=2081
-  _globals['_EXECUTIONMODE']._serialized_start=2083
-  _globals['_EXECUTIONMODE']._serialized_end=2186
-  _globals['_FAULTKIND']._serialized_start=2188
-  _globals['_FAULTKIND']._serialized_end=2280
-  _globals['_TRAILOUTCOME']._serialized_start=2283
-  _globals['_TRAILOUTCOME']._serialized_end=2439
+  _globals['_OPERATION']._serialized_start=1931
+  _globals['_OPERATION']._serialized_end=2030
+  _globals['_EXECUTIONMODE']._serialized_start=2032
+  _globals['_EXECUTIONMODE']._serialized_end=2135
+  _globals['_FAULTKIND']._serialized_start=2137
+  _globals['_FAULTKIND']._serialized_end=2229
+  _globals['_TRAILOUTCOME']._serialized_start=2232
+  _globals['_TRAILOUTCOME']._serialized_end=2388
   _globals['_COMMAND']._serialized_start=47
-  _globals['_COMMAND']._serialized_end=411
-  _globals['_RESULT']._serialized_start=413
-  _globals['_RESULT']._serialized_end=532
-  _globals['_REJECTION']._serialized_start=535
-  _globals['_REJECTION']._serialized_end=695
-  _globals['_REJECTION_DETAILSENTRY']._serialized_start=649
-  _globals['_REJECTION_DETAILSENTRY']._serialized_end=695
-  _globals['_FAULT']._serialized_start=698
-  _globals['_FAULT']._serialized_end=866
-  _globals['_PENDINGACTION']._serialized_start=869
-  _globals['_PENDINGACTION']._serialized_end=1012
-  _globals['_PENDINGACTION_DETAILSENTRY']._serialized_start=649
-  _globals['_PENDINGACTION_DETAILSENTRY']._serialized_end=695
-  _globals['_TRAILEVENT']._serialized_start=1015
-  _globals['_TRAILEVENT']._serialized_end=1202
-  _globals['_HOLDINTERVAL']._serialized_start=1204
-  _globals['_HOLDINTERVAL']._serialized_end=1285
-  _globals['_ACTIVEEFFECT']._serialized_start=1287
-  _globals['_ACTIVEEFFECT']._serialized_end=1351
-  _globals['_TRAIL']._serialized_start=1354
-  _globals['_TRAIL']._serialized_end=1511
-  _globals['_EXECUTEREQUEST']._serialized_start=1513
-  _globals['_EXECUTEREQUEST']._serialized_end=1593
-  _globals['_EXECUTERESPONSE']._serialized_start=1596
-  _globals['_EXECUTERESPONSE']._serialized_end=1727
-  _globals['_EXECUTEBATCHREQUEST']._serialized_start=1729
-  _globals['_EXECUTEBATCHREQUEST']._serialized_end=1790
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_start=1792
-  _globals['_EXECUTEBATCHRESPONSE']._serialized_end=1882
-  _globals['_GETTRAILREQUEST']._serialized_start=1884
-  _globals['_GETTRAILREQUEST']._serialized_end=1925
-  _globals['_GETTRAILRESPONSE']._serialized_start=1927
-  _globals['_GETTRAILRESPONSE']._serialized_end=1980
-  _globals['_PARTICIPANTSERVICE']._serialized_start=2442
-  _globals['_PARTICIPANTSERVICE']._serialized_end=2694
+  _globals['_COMMAND']._serialized_end=383
+  _globals['_RESULT']._serialized_start=385
+  _globals['_RESULT']._serialized_end=504
+  _globals['_REJECTION']._serialized_start=507
+  _globals['_REJECTION']._serialized_end=667
+  _globals['_REJECTION_DETAILSENTRY']._serialized_start=621
+  _globals['_REJECTION_DETAILSENTRY']._serialized_end=667
+  _globals['_FAULT']._serialized_start=670
+  _globals['_FAULT']._serialized_end=815
+  _globals['_PENDINGACTION']._serialized_start=818
+  _globals['_PENDINGACTION']._serialized_end=961
+  _globals['_PENDINGACTION_DETAILSENTRY']._serialized_start=621
+  _globals['_PENDINGACTION_DETAILSENTRY']._serialized_end=667
+  _globals['_TRAILEVENT']._serialized_start=964
+  _globals['_TRAILEVENT']._serialized_end=1151
+  _globals['_HOLDINTERVAL']._serialized_start=1153
+  _globals['_HOLDINTERVAL']._serialized_end=1234
+  _globals['_ACTIVEEFFECT']._serialized_start=1236
+  _globals['_ACTIVEEFFECT']._serialized_end=1300
+  _globals['_TRAIL']._serialized_start=1303
+  _globals['_TRAIL']._serialized_end=1460
+  _globals['_EXECUTEREQUEST']._serialized_start=1462
+  _globals['_EXECUTEREQUEST']._serialized_end=1542
+  _globals['_EXECUTERESPONSE']._serialized_start=1545
+  _globals['_EXECUTERESPONSE']._serialized_end=1676
+  _globals['_EXECUTEBATCHREQUEST']._serialized_start=1678
+  _globals['_EXECUTEBATCHREQUEST']._serialized_end=1739
+  _globals['_EXECUTEBATCHRESPONSE']._serialized_start=1741
+  _globals['_EXECUTEBATCHRESPONSE']._serialized_end=1831
+  _globals['_GETTRAILREQUEST']._serialized_start=1833
+  _globals['_GETTRAILREQUEST']._serialized_end=1874
+  _globals['_GETTRAILRESPONSE']._serialized_start=1876
+  _globals['_GETTRAILRESPONSE']._serialized_end=1929
+  _globals['_PARTICIPANTSERVICE']._serialized_start=2391
+  _globals['_PARTICIPANTSERVICE']._serialized_end=2643
 # @@protoc_insertion_point(module_scope)

@@ -17,11 +17,6 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
-if sys.version_info >= (3, 13):
-    from warnings import deprecated as _deprecated
-else:
-    from typing_extensions import deprecated as _deprecated
-
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Operation:
@@ -100,7 +95,7 @@ class _TrailOutcome:
 class _TrailOutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TrailOutcome.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     TRAIL_OUTCOME_UNSPECIFIED: _TrailOutcome.ValueType  # 0
-    """The command has not finished, or the participant does not report outcomes."""
+    """The command has not finished."""
     TRAIL_OUTCOME_APPLIED: _TrailOutcome.ValueType  # 1
     TRAIL_OUTCOME_REJECTED: _TrailOutcome.ValueType  # 2
     TRAIL_OUTCOME_NO_EFFECT: _TrailOutcome.ValueType  # 3
@@ -112,7 +107,7 @@ class TrailOutcome(_TrailOutcome, metaclass=_TrailOutcomeEnumTypeWrapper):
     """What a command has changed at a participant."""
 
 TRAIL_OUTCOME_UNSPECIFIED: TrailOutcome.ValueType  # 0
-"""The command has not finished, or the participant does not report outcomes."""
+"""The command has not finished."""
 TRAIL_OUTCOME_APPLIED: TrailOutcome.ValueType  # 1
 TRAIL_OUTCOME_REJECTED: TrailOutcome.ValueType  # 2
 TRAIL_OUTCOME_NO_EFFECT: TrailOutcome.ValueType  # 3
@@ -138,7 +133,6 @@ class Command(_message.Message):
     COORDINATOR_FIELD_NUMBER: _builtins.int
     HOLD_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     TIME_LEFT_MS_FIELD_NUMBER: _builtins.int
-    WAIT_FOR_LOCKS_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
     TRACESTATE_FIELD_NUMBER: _builtins.int
@@ -166,16 +160,6 @@ class Command(_message.Message):
     means no deadline. An action that expires before it starts is not executed. Compensations and confirmations ignore
     the deadline.
     """
-    @_builtins.property
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def wait_for_locks(self) -> _builtins.bool:
-        """Ignored. A command always waits for row locks."""
-
-    @wait_for_locks.setter
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def wait_for_locks(self, value: _builtins.bool) -> None:
-        """Ignored. A command always waits for row locks."""
-
     attempt: _builtins.int
     """The attempt number, starting at 1."""
     traceparent: _builtins.str
@@ -199,7 +183,6 @@ class Command(_message.Message):
         coordinator: _builtins.str = ...,
         hold_timeout_ms: _builtins.int = ...,
         time_left_ms: _builtins.int = ...,
-        wait_for_locks: _builtins.bool = ...,
         attempt: _builtins.int = ...,
         traceparent: _builtins.str = ...,
         tracestate: _builtins.str = ...,
@@ -208,7 +191,7 @@ class Command(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id", "wait_for_locks", b"wait_for_locks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -311,22 +294,11 @@ class Fault(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     RETRY_AFTER_MS_FIELD_NUMBER: _builtins.int
-    WAITS_FOR_FIELD_NUMBER: _builtins.int
     PENDING_FIELD_NUMBER: _builtins.int
     kind: Global___FaultKind.ValueType
     code: _builtins.str
     message: _builtins.str
     retry_after_ms: _builtins.int
-    @_builtins.property
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def waits_for(self) -> _builtins.str:
-        """Never set, and ignored."""
-
-    @waits_for.setter
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def waits_for(self, value: _builtins.str) -> None:
-        """Never set, and ignored."""
-
     @_builtins.property
     def pending(self) -> Global___PendingAction:
         """Set, with FAULT_KIND_IN_DOUBT, if an outside system has accepted the action and decides later."""
@@ -338,12 +310,11 @@ class Fault(_message.Message):
         code: _builtins.str = ...,
         message: _builtins.str = ...,
         retry_after_ms: _builtins.int = ...,
-        waits_for: _builtins.str = ...,
         pending: Global___PendingAction | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["pending", b"pending"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "kind", b"kind", "message", b"message", "pending", b"pending", "retry_after_ms", b"retry_after_ms", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "kind", b"kind", "message", b"message", "pending", b"pending", "retry_after_ms", b"retry_after_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -26,7 +25,6 @@ from dockyard_cli.api_client import (
     IDEMPOTENCY_KEY_HEADER,
     AdminUrlOption,
     AfterOption,
-    ApiResponseError,
     IdempotencyKeyOption,
     LimitOption,
     idempotency_header,
@@ -103,9 +101,7 @@ def list_transactions(  # (one parameter per CLI option)
 
 def _has_waiting_sagas(coordinators: Sequence[AdminApi], kind: str) -> bool:
     query = {"state": "waiting", "kind": kind, "page_size": "1"}
-    with suppress(ApiResponseError):  # A replica of an earlier release refuses this state.
-        return any(api.get(TRANSACTIONS_PATH, query)["transactions"] for api in coordinators)
-    return False
+    return any(api.get(TRANSACTIONS_PATH, query)["transactions"] for api in coordinators)
 
 
 def versions(home: HomeOption, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
@@ -343,7 +339,7 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> ResponsiveTable:
         idle, steps = format_duration(tx["age_seconds"]), ", ".join(tx["skippable"])
         blocker = tx["failure"] if tx["status"] == "ended" else tx["reason"] or tx["waits_for"]
         kind = f"{tx['kind']} v{tx['version']}" if tx["version"] else tx["kind"]
-        table.add_row(tx["transaction_id"], kind, tx.get("state", tx["status"]), idle, blocker, steps)
+        table.add_row(tx["transaction_id"], kind, tx["state"], idle, blocker, steps)
     return table
 
 

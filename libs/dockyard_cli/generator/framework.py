@@ -78,7 +78,7 @@ def vendor_framework(root: Path) -> Path:
     if not (root / LOCATION_FILE).is_file():
         raise GeneratorError(
             f"{root} does not install the framework from {LOCATION_FILE}: run this command in a project from"
-            " `dockyard new project`. For an older project, see the changelog"
+            " `dockyard new project`"
         )
     files = framework.create_files(root)
     with undo_on_error(files):

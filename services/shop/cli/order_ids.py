@@ -40,5 +40,4 @@ def _list_ids(client: SignedInClient, prefix: str, limit: int) -> list[str]:
     # A read model that lags would give the order before the last, and `cancel` would cancel that.
     query = {"id_prefix": prefix, "up_to_date": True, "page_size": limit}
     orders = client.request("GET", "/v1/orders", params=query)["orders"]
-    # A replica of an older release ignores `id_prefix`.
-    return [order["order_id"] for order in orders if order["order_id"].startswith(prefix)]
+    return [order["order_id"] for order in orders]

@@ -24,7 +24,6 @@ from dockyard.participant.grpc_commands import ActionDispatcher, execute_command
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.v1 import participant_pb2
-from tests.integration.coordinator.test_versions import FORGET_STEPS
 from tests.integration.coordinator.trips import (
     BROKEN,
     RESERVE_ROOM,
@@ -388,15 +387,10 @@ def release_with_one_step(*, idempotent: bool) -> tuple[Service, Saga[TripReques
     return service, saga, service.coordinator(saga)
 
 
-@pytest.mark.parametrize("statements", [(), FORGET_STEPS], ids=["stored-steps", "before-steps-were-stored"])
-async def test_saga_that_began_without_records_needs_the_idempotent_form(
-    settings: ServiceSettings, statements: tuple[str, ...]
-) -> None:
+async def test_saga_that_began_without_records_needs_the_idempotent_form(settings: ServiceSettings) -> None:
     service, saga, sagas = release_with_one_step(idempotent=True)
     async with service.running(settings, background_tasks=False), service.transaction() as tx:
         sagas.start(tx, saga, trip_id := tx.new_id("trip"), TripRequest())
-    for statement in statements:
-        await rows(settings.database_url, statement)
 
     with pytest.raises(StartupError, match=r"step buy .*`idempotent=True`.*declare the changed saga with `version=2`"):
         async with release_with_one_step(idempotent=False)[0].running(settings):

@@ -1,6 +1,5 @@
 """Tests of releases that change, add or drop saga versions while sagas are unfinished."""
 
-import asyncio
 from collections.abc import Sequence
 from typing import Any
 
@@ -13,7 +12,6 @@ from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga.runtime import CoordinatorRuntime
 from dockyard.telemetry import metrics, names
 from tests.integration.coordinator.trips import BROKEN, TWO_ATTEMPTS, Script, TripRequest, Trips
-from tests.running_service import rows
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # A saga's name, version and steps. The last step is after the pivot, so its failure parks the saga.
@@ -22,8 +20,6 @@ V1: Version = ("trip", 1, ["reserve", "pay", "notify"])
 V1_RENAMED: Version = ("trip", 1, ["book", "pay", "notify"])
 V2: Version = ("trip", 2, ["book", "pay", "notify"])
 REFUND: Version = ("refund", 1, ["reserve", "pay", "notify"])
-# What the framework stored before it knew the steps of a version.
-FORGET_STEPS = ("UPDATE sagas SET steps_hash = ''", "DELETE FROM saga_versions", "DELETE FROM saga_releases")
 
 
 class Release(Trips):
@@ -198,21 +194,6 @@ async def test_stranded_sagas_are_reported_until_a_replica_that_declares_them_jo
         async with Release(V1, V2).running(settings):
             assert {(await old.wait(trip_id)).state for trip_id in trip_ids} == {"completed"}
         assert (old.reached, await old.runtime.count_stranded_sagas()) == ([], 0)
-
-
-async def test_saga_without_stored_steps_adopts_the_first_declaration(settings: ServiceSettings) -> None:
-    trip_id = await leave_parked_saga(settings, V1)
-    for statement in FORGET_STEPS:
-        await rows(settings.database_url, statement)
-
-    # The log contradicts this declaration, so it is not adopted.
-    assert "step reserve was removed" in await refusal(settings, V1_RENAMED)
-    assert set(await asyncio.gather(refusal(settings, V1, V2), refusal(settings, V2, V1))) == {""}
-
-    assert "step check was added" in await refusal(settings, ("trip", 1, ["check", *V1[2]]))
-    async with Release(V1).running(settings) as release:
-        assert await release.act("retry", trip_id) == "resumed"
-        assert (await release.wait(trip_id)).state == "completed"
 
 
 async def test_development_setting_closes_only_the_sagas_that_prevent_the_start(settings: ServiceSettings) -> None:

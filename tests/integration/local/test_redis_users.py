@@ -25,22 +25,19 @@ from tests.shop_system import SHOP
 __all__ = ["closing", "start_server"]  # Fixtures.
 
 
-async def test_an_upgrade_replaces_the_shared_password(tmp_path: Path, start_server: RedisServerStarter) -> None:
+async def test_each_redis_url_gets_a_user_with_its_own_keys(tmp_path: Path, start_server: RedisServerStarter) -> None:
     directory = tmp_path / "secrets"
-    for owner, name, text in (
-        ("redis", "redis.conf", "requirepass shared\nhz 20\n"),
-        *((name, "redis_url", "redis://:shared@cache:1/2?protocol=2") for name in ("cart", "order")),
-    ):
-        (directory / owner).mkdir(parents=True)
-        (directory / owner / name).write_text(text)
+    for name in ("cart", "order"):
+        (directory / name).mkdir(parents=True)
+        (directory / name / "redis_url").write_text("redis://cache:1/2?protocol=2")
     await asyncio.to_thread(run_json, "secrets", "create", str(directory))
     config = (directory / "redis/redis.conf").read_text()
     address = urlsplit(url(await start_server(config))).netloc
     cart, order = ((directory / name / "redis_url").read_text() for name in ("cart", "order"))
     namespace = (directory / "order/redis_namespace").read_text()
-    assert "hz 20" in config and cart.endswith("@cache:1/2?protocol=2")
+    assert cart.endswith("@cache:1/2?protocol=2")
 
-    async with open_redis(f"redis://:shared@{address}") as client:
+    async with open_redis(f"redis://{address}") as client:
         with pytest.raises(AuthenticationError):
             await client.ping()
     async with open_redis(cart.replace("cache:1", address)) as client:
@@ -55,6 +52,19 @@ async def test_an_upgrade_replaces_the_shared_password(tmp_path: Path, start_ser
     printed = await asyncio.to_thread(run_json, "secrets", "redis-users", str(directory))
     users = [line.removeprefix("user ") for line in config.splitlines() if line.startswith("user ")]
     assert printed["commands"] == [f"ACL SETUSER {user}" for user in users]
+
+
+def test_the_users_go_below_their_heading_and_keep_the_other_settings(tmp_path: Path) -> None:
+    secrets, path = SecretsDirectory(tmp_path, SHOP), tmp_path / "redis/redis.conf"
+    secrets.generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
+    path.chmod(0o644)
+    generated = path.read_text()
+    path.write_text("hz 20\n")
+    with pytest.raises(HostEnvironmentError, match="has no heading for the users"):
+        secrets.write_redis_users(lambda _namespace, _name: "")
+    path.write_text(f"hz 20\n{generated}")
+    secrets.write_redis_users(lambda _namespace, _name: "")
+    assert path.read_text().startswith(f"hz 20\n{generated}user ")
 
 
 def test_two_services_cannot_share_a_user(tmp_path: Path) -> None:

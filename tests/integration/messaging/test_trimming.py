@@ -58,7 +58,7 @@ async def test_rows_outlive_their_entries_in_a_crash(
     assert await count_copies(harness) == (0, 0)
 
 
-@pytest.mark.parametrize("is_restarted", [False, True], ids=["lagging-replica", "older-release"])
+@pytest.mark.parametrize("is_restarted", [False, True], ids=["lagging-replica", "restarted-relay"])
 async def test_entries_without_rows_are_removed(harness: MessagingHarness, is_restarted: bool) -> None:
     await harness.send(*numbered_events(3))
     await harness.publish()
@@ -86,22 +86,3 @@ async def test_an_empty_stream_still_reveals_a_restored_publisher(harness: Messa
         await harness.deliver()
     for group in GROUPS:
         assert await harness.effects(group) == ids(numbered_events(9))
-
-
-async def test_a_stream_of_an_earlier_release_is_continued(harness: MessagingHarness) -> None:
-    """Check the metadata that had no epoch and contained the offsets, with one group ahead of the other."""
-    await harness.send(*numbered_events(3))
-    await harness.deliver(HOTELS_GROUP)
-    metadata_key = STREAM_KEY.replace(":stream:", ":notes:")
-    writer = await harness.redis.hget(metadata_key, "writer")
-    await harness.redis.delete(metadata_key, *await harness.redis.keys("*:group:*"))
-    old: Any = {"writer": writer, "trimmed": 0, f"group:{HOTELS_GROUP}": 3, "requested": "b", "verified": "a"}
-    await harness.redis.hset(metadata_key, mapping=old)
-    harness.relay, harness.consumers = harness.new_relay(), {group: harness.new_consumer(group) for group in GROUPS}
-    await harness.send(*numbered_events(2, after=3))
-    for _ in range(2):
-        await harness.deliver()
-    for group in GROUPS:
-        assert await harness.effects(group) == ids(numbered_events(5))
-    assert await count_copies(harness) == (0, 0)
-    assert await harness.deferred_ids(dead_lettered=True) == []

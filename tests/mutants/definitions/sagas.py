@@ -50,13 +50,6 @@ MUTANTS = (
         (f"{LATER_SAGAS}::test_cancellation_can_fail_only_until_it_has_undone_an_item",),
     ),
     Mutant(
-        "external steps: a saga without records is continued as if it had them",
-        "libs/dockyard/saga/versions.py",
-        "if fits_older_sagas and await",
-        "if await",
-        (f"{EXTERNAL_STEPS}::test_saga_that_began_without_records_needs_the_idempotent_form",),
-    ),
-    Mutant(
         "waits: a suspension overwrites an earlier wake-up",
         "libs/dockyard/saga/postgres_log.py",
         "least(wake_at, now() + make_interval(secs => new.wait_seconds))",

@@ -1,6 +1,5 @@
 """Tests that a fingerprint depends only on what a request means, and that stored fingerprints keep matching."""
 
-import hashlib
 from dataclasses import field, make_dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
@@ -94,24 +93,6 @@ def filled_later() -> Any:
 )
 def test_requests_with_different_meanings_do_not_match(first: object, other: object) -> None:
     assert not is_same(first, other)
-
-
-@pytest.mark.parametrize(
-    ("request_value", "encoded"),
-    [
-        (New(cents=1), b'{"note":"","cents":1,"tags":[]}'),
-        (NewData(1), b'{"cents":1,"note":"","tags":[]}'),
-        ((NewStruct(1), "tok"), b'[{"cents":1,"note":"","tags":[]},"tok"]'),
-        (Field(number=3), b"\x18\x03"),
-        (b"own", b"own"),
-        (None, b""),
-    ],
-)
-def test_digest_of_the_encoded_request_still_matches(request_value: object, encoded: bytes) -> None:
-    stored = hashlib.sha256(b"debit\0" + encoded).digest()
-    fingerprint = fingerprint_of(request_value, b"debit\0")
-    assert fingerprint.matches(stored)
-    assert fingerprint.prefixed(b"t1").matches(hashlib.sha256(b"t1" + stored).digest())
 
 
 def test_members_of_a_union_do_not_match() -> None:

@@ -1,8 +1,8 @@
-"""Compatibility tests: the current code must be able to resume saga logs that released versions wrote.
+"""Tests that the shop can resume recorded saga logs.
 
 If a saga definition has to change, give it a new version, and keep the old one until all of its sagas have finished.
-`recorded_logs.jsonl` has one saga per line, copied from the tables `sagas` and `saga_log`. Append new lines, but do not
-change existing ones.
+`recorded_logs.jsonl` has one saga per line, copied from the tables `sagas` and `saga_log`. Once a version is
+released, do not change its lines.
 """
 
 from pathlib import Path

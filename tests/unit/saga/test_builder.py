@@ -173,14 +173,14 @@ async def pay_trip(run: SagaRun[Trip]) -> None: ...
 async def book_trip(call: ExternalCall, run: SagaRun[Trip]) -> None: ...
 
 
-def test_external_step_of_the_earlier_form_is_refused_with_the_remedy() -> None:
+def test_external_step_without_a_call_is_refused_with_the_remedy() -> None:
     async def with_default(run: "SagaRun[Trip]", currency: str = "EUR") -> None: ...
 
     async def swapped(run: Any, call: ExternalCall) -> None: ...
 
     saga: Any = Saga("book-trip", input=Trip)
     for function in (pay_trip, with_default, swapped):
-        with pytest.raises(TypeError, match=r"\(call, run\)`. To keep .* pass `idempotent=True`"):
+        with pytest.raises(TypeError, match=r"\(call, run\)`. If the call .* pass `idempotent=True`"):
             saga.external()(function)
 
 

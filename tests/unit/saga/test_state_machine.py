@@ -3,7 +3,6 @@
 from datetime import UTC, datetime
 from typing import get_args
 
-import msgspec
 import pytest
 
 from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaPlan, Step
@@ -575,9 +574,3 @@ def test_only_the_stuck_step_of_a_saga_parked_before_its_pivot_is_skippable() ->
     assert skippable_steps(REGISTRATION, fold(log)) == ("register",)
     log.append(Skipped("register", "ops", "it is registered", "ticket 7"))
     assert instructions_after(*log, saga=REGISTRATION) == (WriteLogInstruction(PivotDecided("confirm")),)
-
-
-def test_rejection_in_an_older_log_counts_as_not_stored() -> None:
-    stored = b'{"type": "StepRejected", "step": "confirm", "code": "no", "message": ""}'
-    rejection = msgspec.json.decode(stored, type=StepRejected)
-    assert instructions_after(*COMMITTING, TakenOver("run_2"), rejection) == (DoStepInstruction("confirm", 2, 0.1),)

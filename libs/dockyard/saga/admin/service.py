@@ -21,7 +21,6 @@ from dockyard.errors import (
     IdempotencyKeyReusedError,
     InvalidRequestError,
     NotFoundError,
-    UnavailableError,
 )
 from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
 from dockyard.participant.audit_trail import AuditTrail, trail_from_proto
@@ -119,7 +118,7 @@ INSERT_ACTION = text(
             evidence, outcome, rejected, at, forced, records)
     VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification,
             :evidence, :outcome, :rejected, :at, :forced, :records)
-    ON CONFLICT DO NOTHING
+    ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
     """
 )
 
@@ -327,8 +326,7 @@ class DistributedTransactionAdmin:
             if not request.force:
                 rules.verify_evidence(applied.expected, reports)
             action = replace(draft, step=applied.step, outcome=applied.outcome)
-            if not await _insert_action(unit.connection, request, action, rejected=False):
-                raise UnavailableError("a replica of an earlier version has taken this Idempotency-Key; retry")
+            await _insert_action(unit.connection, request, action, rejected=False)
         _log_action("admin action executed", action)
         if isinstance(target, SagaTarget) and target.state.parked is not None:
             await self._runtime.executor.resume(request.transaction_id)
@@ -541,14 +539,14 @@ async def _claim_key(connection: Connection, request: OperatorRequest) -> Operat
 
 async def _insert_action(
     connection: Connection, request: OperatorRequest, action: OperatorAction, *, rejected: bool
-) -> int:
+) -> None:
     values = {
         **asdict(action),
         "key": callers_key(request.key),
         "fingerprint": _fingerprint(request),
         "rejected": rejected,
     }
-    return await connection.count(INSERT_ACTION, values)
+    await connection.execute(INSERT_ACTION, values)
 
 
 def _fingerprint(request: OperatorRequest) -> bytes:

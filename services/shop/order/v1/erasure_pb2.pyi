@@ -36,7 +36,7 @@ class Erasure(_message.Message):
     status: _builtins.str
     """"in-progress", "completed", or "failed" if an operator has closed it."""
     plain_events: _builtins.int
-    """The number of events from before erasure was supported, whose addresses are hidden but still stored."""
+    """The number of events that were stored before a field was marked as personal. Its value is hidden, but stored."""
     order_count: _builtins.int
     """The number of orders that it covers. 0 may mean a mistyped customer id."""
     @_builtins.property

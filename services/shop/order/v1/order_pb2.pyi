@@ -165,6 +165,8 @@ Global___PaymentConfirmation: _TypeAlias = PaymentConfirmation  # noqa: Y015
 
 @_typing.final
 class PlaceOrderRequest(_message.Message):
+    """The customer is the subject of the access token."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
