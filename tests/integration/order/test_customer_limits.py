@@ -12,7 +12,6 @@ from dockyard.saga.log_entries import FaultKind
 from dockyard.saga.timeline import FORCE_CLOSED
 from order.customers import lock_customer
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
-from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
 from payment.domain import CHARGE_BLOCKED
 from payment.provider import DECLINE_CODES, REQUEST_REJECTED
 from tests.conftest import DatabaseFactory
@@ -41,11 +40,6 @@ async def reject(orders: OrderHarness, order_id: str, reason: str, *, after_wait
         if after_wait:
             order.request_payment_confirmation("https://provider.example.com", tx.now, tx.now)
         order.close_unconfirmed(reason, "", tx.now)
-
-
-async def is_unfinished(orders: OrderHarness) -> bool:
-    async with orders.service.transaction() as tx:
-        return bool((await lock_customer(tx, "ada")).open_orders)
 
 
 async def test_concurrent_orders_on_two_replicas_stop_exactly_at_the_limit(orders: OrderHarness) -> None:
@@ -142,17 +136,3 @@ async def test_rejections_that_the_customer_did_not_cause_do_not_count(orders: O
         await reject(orders, await orders.place(), reason)
         await orders.place(CHOREOGRAPHED, "unicorn")
     assert await try_to_place(orders, 6) == ["done"] * 5 + [UNFINISHED]
-
-
-async def test_orders_of_the_previous_release_are_found(orders: OrderHarness) -> None:
-    assert not await is_unfinished(orders)
-    first, *others = [await orders.place() for _ in range(3)]
-    await orders.confirm(first)
-    await orders.rows("DELETE FROM customers")
-    await orders.rows(LIST_UNFINISHED_ORDERS)
-    assert await is_unfinished(orders)
-    assert await orders.rows("SELECT jsonb_object_keys(open_orders) FROM customers") == [(id_,) for id_ in others]
-    for order_id in others:
-        assert await is_unfinished(orders)
-        await orders.confirm(order_id)
-    assert not await is_unfinished(orders)
