@@ -47,7 +47,7 @@ async def deliver(service: Service[Any], topic: Topic, *events: KeyedEvent, **op
 async def read_outbox(service: Service[Any], topic: Topic) -> list[KeyedEvent]:
     """Return the `(key, event)` pairs of a topic that are in the service's outbox, oldest first."""
     codecs = {codec.name: codec for codec in map(topic.codec, topic.events)}
-    query = text("SELECT subject, type, data FROM outbox WHERE topic = :topic ORDER BY sequence")
+    query = text("SELECT subject, type, data FROM dockyard.outbox WHERE topic = :topic ORDER BY sequence")
     async with service.session() as session:
         rows = await session.execute(query, {"topic": topic.name})
     return [(key, codecs[name].decode(data)) for key, name, data in rows]
@@ -58,7 +58,7 @@ async def insert_into_outbox(connection: Any, event: OutgoingEvent) -> None:
     values = [column[0] for column in to_insert_params([event]).values()]
     await connection.execute(
         """
-        INSERT INTO outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
+        INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
         """,
         *values,

@@ -11,7 +11,6 @@ import grpc
 import httpx
 
 from dockyard import Action, DockyardError, Service, ServiceContext
-from dockyard.db.table_names import qualify
 from dockyard.execution.barrier import Operation
 from dockyard.grpc.client import create_channel
 from dockyard.participant.action_command import ActionCommand
@@ -124,7 +123,7 @@ async def run_service(
 
 async def rows(url: str, query: str, *values: Any) -> list[tuple[Any, ...]]:
     """Run a statement on a separate connection to the database at `url`, and return its rows."""
-    return [tuple(row) for row in await kept_connections.fetch(url, qualify(query, ""), *values)]
+    return [tuple(row) for row in await kept_connections.fetch(url, query, *values)]
 
 
 async def together(*calls: Any) -> list[Any]:

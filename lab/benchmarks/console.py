@@ -31,7 +31,7 @@ OPEN_PAGES = {"/": 2, "/transactions": 3}
 TIMED_PAGES = ("/", "/transactions", "/transactions?state=rejected", "/transactions?kind=cancellation", "/repair")
 # Copies one completed order under older ids. Placing as many orders would take several minutes.
 COPY_ORDERS = """
-    WITH original AS (SELECT min(saga_id) AS id FROM sagas JOIN order_view ON order_id = saga_id
+    WITH original AS (SELECT min(saga_id) AS id FROM dockyard.sagas JOIN order_view ON order_id = saga_id
                        WHERE outcome = 'completed'),
          copies AS (SELECT id, 'ord_00' || lpad(to_hex(n), 30, '0') AS new FROM original, generate_series(1, $1) AS n)
     INSERT INTO {table} SELECT (jsonb_populate_record(source, jsonb_build_object('{key}', new))).*
@@ -51,7 +51,7 @@ async def store_orders(platform: LocalPlatform, count: int) -> None:
     connection = await asyncpg.connect(
         platform.database_owner_urls["order"], server_settings={"statement_timeout": "0"}
     )
-    for table, key in (("saga_log", "saga_id"), ("order_view", "order_id"), ("sagas", "saga_id")):
+    for table, key in (("dockyard.saga_log", "saga_id"), ("order_view", "order_id"), ("dockyard.sagas", "saga_id")):
         await connection.execute(COPY_ORDERS.format(table=table, key=key), count)
         await connection.execute(f"ANALYZE {table}")
     await connection.close()

@@ -43,9 +43,11 @@ POLL_INTERVAL_SECONDS = 0.1
 SLICE_SECONDS_MIN = 0.001
 UNATTRIBUTED = ""
 
-IN_FLIGHT_SAGAS_SQL = "SELECT count(*) FROM sagas WHERE status IN ('running', 'compensating')"
-IN_FLIGHT_CHOREOGRAPHIES_SQL = "SELECT count(*) FROM tracked_choreographies WHERE status IN ('running', 'aborted')"
-LAST_EVENT_SQL = "SELECT pg_sequence_last_value(pg_get_serial_sequence('events', 'sequence')::regclass)"
+IN_FLIGHT_SAGAS_SQL = "SELECT count(*) FROM dockyard.sagas WHERE status IN ('running', 'compensating')"
+IN_FLIGHT_CHOREOGRAPHIES_SQL = (
+    "SELECT count(*) FROM dockyard.tracked_choreographies WHERE status IN ('running', 'aborted')"
+)
+LAST_EVENT_SQL = "SELECT pg_sequence_last_value('dockyard.events_sequence_seq')"
 
 
 @dataclass(slots=True)

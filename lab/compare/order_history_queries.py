@@ -21,9 +21,9 @@ HISTORIES_SQL = """
     SELECT placed.stream_id, placed.data->>'coordination', placed.recorded_at, decided.recorded_at,
            CASE WHEN decided.type = 'OrderConfirmed' THEN 'confirmed'
                 WHEN decided.type IS NULL THEN '' ELSE 'unconfirmed' END
-      FROM events AS placed
+      FROM dockyard.events AS placed
       LEFT JOIN LATERAL (
-               SELECT type, recorded_at FROM events AS later
+               SELECT type, recorded_at FROM dockyard.events AS later
                 WHERE later.stream_id = placed.stream_id
                   AND type IN ('OrderConfirmed', 'OrderRejected', 'OrderCancelled')
                 ORDER BY version LIMIT 1
@@ -34,7 +34,7 @@ HISTORIES_SQL = """
 OPERATIONS_SQL = """
     SELECT transaction_id, step, operation, mode, created_at,
            coalesce(convert_from(result, 'UTF8')::jsonb->>'code', '') <> ''
-      FROM barrier
+      FROM dockyard.barrier
      WHERE transaction_id LIKE 'ord%' AND NOT (operation = 'do' AND inserted_by = 'undo')
      ORDER BY created_at
 """

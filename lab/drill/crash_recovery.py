@@ -21,8 +21,8 @@ IN_FLIGHT_METRIC, RESUMED_METRIC, FINISHED_METRIC = "orders in flight", "all res
 # The number of unfinished sagas, and how many of them have no log entry after the time $1.
 UNFINISHED_SAGAS_SQL = """
     SELECT count(*), count(*) FILTER (WHERE NOT EXISTS (
-               SELECT FROM saga_log WHERE saga_log.saga_id = sagas.saga_id AND saga_log.at > $1))
-      FROM sagas WHERE status IN ('running', 'compensating')
+               SELECT FROM dockyard.saga_log WHERE saga_log.saga_id = sagas.saga_id AND saga_log.at > $1))
+      FROM dockyard.sagas WHERE status IN ('running', 'compensating')
 """
 
 

@@ -30,7 +30,7 @@ from lab.servers.patroni import HighAvailability, fetch_members, is_working, kil
 COORDINATIONS = ("orchestrated", "choreographed", "tcc")
 CLUSTER_TIMEOUT_SECONDS = 180.0
 CLUSTER_POLL_SECONDS = 0.5
-COUNT_ORDERS = "SELECT count(*) FROM event_streams WHERE stream_id = ANY($1)"
+COUNT_ORDERS = "SELECT count(*) FROM dockyard.event_streams WHERE stream_id = ANY($1)"
 LOST_METRIC = "acknowledged orders lost"
 FAILOVERS_METRIC = "failovers"
 LOST_IN_PARTITION_METRIC = "orders acknowledged during a partition and lost"

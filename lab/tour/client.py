@@ -26,9 +26,11 @@ FAULT_SECONDS = 40
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Dockside", "postcode": "20457"}
 SELECT_LOG = """
     SELECT coalesce(json_agg(entry || jsonb_build_object('at', extract(epoch FROM at)) ORDER BY seq), '[]')::text
-      FROM saga_log WHERE saga_id = $1
+      FROM dockyard.saga_log WHERE saga_id = $1
 """
-COUNT_UNFINISHED = "SELECT count(*) FROM sagas WHERE status IN ('running', 'compensating') AND saga_id = ANY($1)"
+COUNT_UNFINISHED = (
+    "SELECT count(*) FROM dockyard.sagas WHERE status IN ('running', 'compensating') AND saga_id = ANY($1)"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from lab.tour.stop import Observation, at_least, exactly, guarantee
 ORDERS = 30
 TAKEOVER_SECONDS_MAX = 4 * LEASE_SECONDS
 SAMPLE_KEYS = 10_000
-SELECT_OWNERS = "SELECT array_agg(owner_token ORDER BY saga_id) FROM sagas WHERE saga_id = ANY($1)"
+SELECT_OWNERS = "SELECT array_agg(owner_token ORDER BY saga_id) FROM dockyard.sagas WHERE saga_id = ANY($1)"
 
 
 @dataclass(frozen=True, slots=True)

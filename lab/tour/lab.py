@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 # The shortest form of a drill, which still injects each of its faults.
 DRILL_SECONDS = 5.0
-ARE_SAGAS_ENDED = "SELECT NOT EXISTS (SELECT FROM sagas WHERE status <> 'ended')"
+ARE_SAGAS_ENDED = "SELECT NOT EXISTS (SELECT FROM dockyard.sagas WHERE status <> 'ended')"
 
 
 def _build_options(*, is_control: bool) -> PlatformOptions:

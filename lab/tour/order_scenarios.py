@@ -34,8 +34,10 @@ RESTART_SECONDS_MAX = 60.0
 READ_MODEL_POLLS_MAX = 50
 
 SELECT_PAYMENTS = "SELECT coalesce(string_agg(status, ', '), 'none') FROM payments WHERE transaction_id = $1"
-SELECT_CANCELLATION = "SELECT saga_id FROM sagas WHERE starts_with(saga_id, $1 || '/cancel/') AND status <> 'running'"
-SELECT_SAGA_STATUS = "SELECT status FROM sagas WHERE saga_id = $1"
+SELECT_CANCELLATION = (
+    "SELECT saga_id FROM dockyard.sagas WHERE starts_with(saga_id, $1 || '/cancel/') AND status <> 'running'"
+)
+SELECT_SAGA_STATUS = "SELECT status FROM dockyard.sagas WHERE saga_id = $1"
 SELECT_TABLE_ID = "SELECT 'order_view'::regclass::oid"
 
 

@@ -31,7 +31,7 @@ STATE_MEANINGS: Mapping[str, tuple[str, Tone]] = {
 }
 
 BURST_ORDERS_MIN, BURST_ORDERS_MAX = 40, 160
-COUNT_ORDERS = "SELECT count(*) FROM events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
+COUNT_ORDERS = "SELECT count(*) FROM dockyard.events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
 
 # Backpressure starts when more than 50 sagas have been running for more than 8 seconds.
 # More than the ten customers whose failures open the payment service's circuit breaker.

@@ -127,7 +127,7 @@ async def test_dead_member_is_dropped_after_the_database_clock_is_set_back(make_
     _, alive = await store.acquire("dead"), await store.acquire("alive")
     # Moving every expiry into the future has the same effect as setting the clock back.
     async with database.transaction() as connection:
-        await connection.execute(text("UPDATE replica_leases SET expires_at = expires_at + interval '1 hour'"))
+        await connection.execute(text("UPDATE dockyard.replica_leases SET expires_at = expires_at + interval '1 hour'"))
     for _ in range(2):
         assert list(await store.renew(alive)) == [Member(alive, "alive")]
     await database.close()

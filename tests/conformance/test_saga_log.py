@@ -97,7 +97,7 @@ DISCONNECT_AT_COMMIT = (
     $$ BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NULL; END $$
     """,
     """
-    CREATE CONSTRAINT TRIGGER cut AFTER INSERT ON saga_log DEFERRABLE INITIALLY DEFERRED
+    CREATE CONSTRAINT TRIGGER cut AFTER INSERT ON dockyard.saga_log DEFERRABLE INITIALLY DEFERRED
        FOR EACH ROW EXECUTE FUNCTION cut()
     """,
 )
@@ -445,7 +445,7 @@ async def test_undecodable_saga_does_not_prevent_loading_the_others(database: Da
     await log.write([log_append("o1", Started()), log_append("o2", Started())])
     async with database.transaction() as connection:
         await connection.execute(
-            text("UPDATE saga_log SET entry = jsonb_build_object('type', 'New') WHERE saga_id = 'o1'")
+            text("UPDATE dockyard.saga_log SET entry = jsonb_build_object('type', 'New') WHERE saga_id = 'o1'")
         )
     assert list(await log.load(["o1", "o2"])) == ["o2"]
 
@@ -464,7 +464,7 @@ async def test_row_and_log_are_loaded_from_one_snapshot(database: Database) -> N
             return bool(await connection.scalar(AWAITS_SAGA_LOG))
 
     async with asyncio.TaskGroup() as group, database.transaction() as connection:
-        await connection.execute(text("LOCK TABLE saga_log"))
+        await connection.execute(text("LOCK TABLE dockyard.saga_log"))
         await append_records(connection, [log_append("o1", Started(), Suspended(NOON))])
         loaded = group.create_task(load())
         await until(is_blocked)
@@ -498,7 +498,7 @@ async def test_a_forced_end_has_an_outcome(database: Database) -> None:
     await _make_starter(database)([instance()])
     await log.write([log_append("o1", Started(), Parked("stuck"), ForceClosed("ops", "cannot be fixed"))])
     async with database.read() as connection:
-        row = (await connection.execute(text("SELECT status, outcome, parked_reason FROM sagas"))).one()
+        row = (await connection.execute(text("SELECT status, outcome, parked_reason FROM dockyard.sagas"))).one()
     assert tuple(row) == ("ended", "forced", "")
 
 
@@ -508,7 +508,7 @@ async def test_a_write_does_not_wait_for_a_locked_saga(database: Database) -> No
     await _make_starter(database)([instance("o1"), instance("o2")])
     appends = [log_append(name, Started(), TakenOver("mine")) for name in ("o1", "o2")]
     async with rolled_back(database) as connection:
-        await connection.execute(text("SELECT FROM sagas WHERE saga_id = 'o2' FOR UPDATE"))
+        await connection.execute(text("SELECT FROM dockyard.sagas WHERE saga_id = 'o2' FOR UPDATE"))
         with pytest.raises(LogBusyError) as busy:
             await log.write(appends)
     assert list(busy.value.saga_ids) == ["o2"]
@@ -526,20 +526,20 @@ async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(dat
     with pytest.raises(InDoubtError):
         await log.write(records)
     async with database.transaction() as connection:
-        await connection.execute(text("DROP TRIGGER cut ON saga_log"))
+        await connection.execute(text("DROP TRIGGER cut ON dockyard.saga_log"))
     assert not await log.write(records)
     assert len((await log.load(["o1"]))["o1"].records) == 2
 
 
 async def test_the_sweep_reads_an_index_and_not_the_table(database: Database) -> None:
     insert = """
-        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)
+        INSERT INTO dockyard.sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)
         SELECT 's' || n, 'checkout', 1, CASE n % 100 WHEN 0 THEN 'running' ELSE 'ended' END, '{}', '', now(), now()
           FROM generate_series(1, 5000) AS n
     """
     explain = text("EXPLAIN " + SELECT_UNFINISHED.text.replace(":runnable_keys", "NULL::text[]"))
     async with database.transaction() as connection:
         await connection.execute(text(insert))
-        await connection.execute(text("ANALYZE sagas"))
+        await connection.execute(text("ANALYZE dockyard.sagas"))
         plan = await connection.execute(explain, {"after": "", "limit": 500, "excluded_owners": [7]})
     assert "sagas_unfinished" in "\n".join(plan.column())

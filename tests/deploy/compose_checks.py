@@ -237,7 +237,7 @@ def test_backup_taken_under_load_can_be_restored(docker: DockerCli, tmp_path: Pa
 
         project.restore(tmp_path / "backup.tar")
 
-        may_change = "SELECT has_table_privilege('shop_order', 'events', 'UPDATE, DELETE, TRUNCATE, TRIGGER')"
+        may_change = "SELECT has_table_privilege('shop_order', 'dockyard.events', 'UPDATE,DELETE,TRUNCATE,TRIGGER')"
         assert project.compose("exec", "-T", "postgres", "psql", "-Atc", may_change, "shop_order", "postgres") == "f\n"
         audit = project.run_cli("audit", "--settle-seconds", "90")
         assert (audit["violations"], audit["checked"]["parked_orders"]) == (0, 0), audit["violation_details"]

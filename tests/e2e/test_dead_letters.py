@@ -14,7 +14,7 @@ from tests.e2e.test_demo import dockyard
 pytestmark = pytest.mark.xdist_group("shared-platform")
 
 INSERT_DEAD_LETTER = """
-    INSERT INTO deferred_messages
+    INSERT INTO dockyard.deferred_messages
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
     VALUES ('retired', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
 """

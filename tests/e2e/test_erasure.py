@@ -146,7 +146,11 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
         customer.cancel(order_id)
     admin = system.http("order", admin=True)
     admin.post(f"/v1/transactions/{closed}/compensate", json={"justification": "a test"}).raise_for_status()
-    run_sql(system.platform, "order", "UPDATE tracked_choreographies SET status = 'parked' WHERE status = 'aborted'")
+    run_sql(
+        system.platform,
+        "order",
+        "UPDATE dockyard.tracked_choreographies SET status = 'parked' WHERE status = 'aborted'",
+    )
     admin.post(f"/v1/transactions/{closed}/close", json=OPERATOR_REASON | {"force": True}).raise_for_status()
     asyncio.run(change_schema(system.platform, "shipping", "ALTER TABLE shipments DROP CONSTRAINT no"))
     return str(closed)

@@ -65,7 +65,7 @@ async def count_purgeable_rows(platform: LocalPlatform) -> dict[str, int]:
     """Return the row count of each table that the retention purge should empty, omitting those that are empty."""
     row_counts: dict[str, int] = {}
     for service, tables in PURGED_TABLES.items():
-        counts = " UNION ALL ".join(f"SELECT '{service} {table}', count(*) FROM {table}" for table in tables)  # noqa: S608
+        counts = " UNION ALL ".join(f"SELECT '{service} {table}', count(*) FROM dockyard.{table}" for table in tables)  # noqa: S608
         row_counts |= dict(await rows(platform.database_urls[service], counts))
     return {table: count for table, count in row_counts.items() if count}
 

@@ -52,7 +52,10 @@ ALLOWED_PUBLISHED_STREET_LOCATIONS = ALLOWED_STREET_LOCATIONS | {
 }
 
 # The outbox is purged in the background, once every consumer has read an event.
-SELECT_LASTING_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' AND tablename NOT LIKE 'outbox%'"
+SELECT_LASTING_TABLES = """
+    SELECT schemaname || '.' || tablename FROM pg_tables
+     WHERE schemaname IN ('public', 'dockyard') AND tablename NOT LIKE 'outbox%'
+"""
 SELECT_ENCRYPTED_TOKENS = "SELECT '{table}' FROM {table} AS item WHERE item::text ~ $1 OR item::text ~ $2"
 
 # The tables have no index, which would make concurrent writers wait for each other.
@@ -214,8 +217,8 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     assert found[CARD] == set()
     assert found[STREET] == set(ALLOWED_STREET_LOCATIONS)
     assert "redis" in found[PUBLISHED_STREET] and found[PUBLISHED_STREET] <= set(ALLOWED_PUBLISHED_STREET_LOCATIONS)
-    leftover = databases.rows("payment", "SELECT transaction_id FROM external_calls")
-    leftover += databases.rows("order", "SELECT saga_id FROM sagas WHERE input ? 'card'")
+    leftover = databases.rows("payment", "SELECT transaction_id FROM dockyard.external_calls")
+    leftover += databases.rows("order", "SELECT saga_id FROM dockyard.sagas WHERE input ? 'card'")
     leftover += [(service, table) for service in SERVICE_NAMES for table in find_encrypted_tokens(databases, service)]
     databases.close()
     assert leftover == [], "a finished order must not retain a card token, even an encrypted one"

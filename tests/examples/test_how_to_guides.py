@@ -257,7 +257,7 @@ async def test_a_pending_application_is_completed_by_a_webhook_or_withdrawn(make
         headers = bearer("ministry", "ministry")
         (await permits.http.post("/notifications", json={"reference": "granted"}, headers=headers)).raise_for_status()
         await pending_api.apply.recover()
-        assert await permits.rows("SELECT transaction_id FROM external_calls") == [("abandoned",)]
+        assert await permits.rows("SELECT transaction_id FROM dockyard.external_calls") == [("abandoned",)]
         for transaction_id in ("granted", "abandoned"):
             await permits.execute(action, transaction_id, operation=Operation.UNDO)
 

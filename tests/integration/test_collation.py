@@ -31,7 +31,7 @@ ROWS = {
           '{"name": "", "street": "", "city": "", "postcode": "", "zone": ""}', now(), now(), 1)
         """,
         """
-        INSERT INTO operator_actions
+        INSERT INTO dockyard.operator_actions
         VALUES (replace($1, 'ord', 'act'), $1, '', 'tx', 'retry', '', 'olga', 'rain', '', '', false, now())
         """,
     ),
@@ -115,7 +115,7 @@ async def test_every_text_column_declares_byte_order(shared_database: DatabaseFa
     undeclared = await connection.fetch(
         """
         SELECT table_name, column_name FROM information_schema.columns
-         WHERE table_schema = current_schema() AND data_type = 'text' AND collation_name IS DISTINCT FROM 'C'
+         WHERE table_schema IN ('public', 'dockyard') AND data_type = 'text' AND collation_name IS DISTINCT FROM 'C'
         """
     )
     await connection.close()

@@ -51,7 +51,7 @@ async def test_a_charge_scans_no_table(make_database: DatabaseFactory) -> None:
             assert await execute_batch(payment, build_command(order_id, CONFIRM)) == ["captured"]
 
         await call_while_tables_grow(
-            url, charge, {"barrier": "transaction_id", "payments": "payment_id transaction_id"}
+            url, charge, {"dockyard.barrier": "transaction_id", "payments": "payment_id transaction_id"}
         )
     assert await find_scanned_tables(url) == []
 
@@ -65,7 +65,7 @@ async def test_a_deduction_scans_no_table(make_database: DatabaseFactory) -> Non
             assert await inventory.execute(deduct(order_id, RESERVE, bolt=1)) == ["ok"]
             assert await inventory.execute(confirm(order_id)) == ["ok"]
 
-        keys = {"barrier": "transaction_id", "deductions": "transaction_id", "products": "sku"}
+        keys = {"dockyard.barrier": "transaction_id", "deductions": "transaction_id", "products": "sku"}
         await call_while_tables_grow(url, hold_and_sell, keys)
     assert await find_scanned_tables(url) == []
 
@@ -78,9 +78,9 @@ async def test_an_aggregate_scans_no_table(make_database: DatabaseFactory) -> No
             assert await orders.confirm(await orders.place()) == "confirmed"
 
         keys = {
-            "event_streams": "stream_id",
-            "events": "stream_id",
-            "tracked_choreographies": "transaction_id",
+            "dockyard.event_streams": "stream_id",
+            "dockyard.events": "stream_id",
+            "dockyard.tracked_choreographies": "transaction_id",
             "catalogue": "sku",
         }
         await call_while_tables_grow(url, place_and_confirm, keys)
@@ -98,7 +98,7 @@ async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> No
         assert not await log.write([LogAppendRequest(saga_id, [LogRecord(1, now, Ended("completed"))])])
         assert saga_id in await log.load([saga_id])
 
-    await call_while_tables_grow(url, start_and_end, {"sagas": "saga_id", "saga_log": "saga_id"})
+    await call_while_tables_grow(url, start_and_end, {"dockyard.sagas": "saga_id", "dockyard.saga_log": "saga_id"})
     await database.close()
     assert await find_scanned_tables(url) == []
 

@@ -11,7 +11,7 @@ from tests.running_service import rows
 from tests.shop_system import migrations_of
 
 RETENTION_DOC = (Path(__file__).parents[2] / "docs/data-retention.md").read_text()
-TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() AND tablename !~ '_version$'"
+TABLES = "SELECT tablename FROM pg_tables WHERE schemaname IN ('public', 'dockyard') AND tablename !~ '_version$'"
 
 
 def documented_tables(service: str) -> set[str]:

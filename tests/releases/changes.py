@@ -84,7 +84,7 @@ NEW_EVENT_TYPE = [
 # The second migration is the example in docs/migrations.md.
 LIVE_MIGRATION = [
     Edit("wallets/migrations/versions/v2.py", "", (ROOT / "examples/how_to/concurrent_index.py").read_text()),
-    migration("v3", "v2", "ALTER TYPE currency ADD VALUE 'USD'"),
+    migration("v3", "v2", "ALTER TYPE currency ADD VALUE IF NOT EXISTS 'USD'"),
 ]
 SAFE_CHANGES = {
     "new field": NEW_FIELD,

@@ -32,7 +32,7 @@ async def every_sale_has_its_effects_once(db: Databases) -> AsyncIterator[Findin
     effects = defaultdict(list)
     for sale, effect, cents in await db["wallets"].execute(text("SELECT sale, effect, cents FROM effects")):
         effects[sale].append((effect, cents))
-    sagas = text("SELECT saga_id, version, outcome, (input ->> 'cents')::int FROM sagas")
+    sagas = text("SELECT saga_id, version, outcome, (input ->> 'cents')::int FROM dockyard.sagas")
     for sale, version, outcome, cents in await db["sales"].execute(sagas):
         names = EXPECTED_EFFECTS[version, "completed" if cents % 3 else "compensated"]
         if sorted(effects[sale]) != [(name, 0 if name == "withdrawal" else cents) for name in names]:

@@ -5,12 +5,11 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
 import asyncpg
-from sqlalchemy import NullPool, event
+from sqlalchemy import NullPool
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from dockyard.db import postgres
-from dockyard.db.table_names import qualify
 from dockyard.errors import UnavailableError
 
 
@@ -27,7 +26,7 @@ class Databases(Mapping[str, AsyncSession]):
 
     All queries of one session see the same snapshot. The snapshots of two services are taken at slightly different
     times, so the audit reports a violation only if the next scan finds it too. A query names a table of the framework
-    as in `dockyard.sagas`, whichever schema has it.
+    as in `dockyard.sagas`.
     """
 
     def __init__(self, sessions: Mapping[str, AsyncSession], urls: Mapping[str, str]) -> None:
@@ -43,8 +42,7 @@ class Databases(Mapping[str, AsyncSession]):
         """
         if service not in self._urls:
             raise UnknownServiceError(service, self)
-        connection, _ = await postgres.connect_to_service(self._urls[service], service, **arguments)
-        return connection
+        return await postgres.connect_as_reader(self._urls[service], **arguments)
 
     def __getitem__(self, service: str) -> AsyncSession:
         if service not in self._sessions:
@@ -72,24 +70,13 @@ async def open_databases(urls: Mapping[str, str]) -> AsyncIterator[Databases]:
 
 @asynccontextmanager
 async def _open_session(service: str, url: str) -> AsyncIterator[AsyncSession]:
-    schema = ""
-
-    async def connect() -> Any:
-        nonlocal schema
-        connection, schema = await postgres.connect_to_service(url, service)
-        return connection
-
-    def name_tables(_connection: object, _cursor: object, sql: str, values: Any, *_: object) -> tuple[str, Any]:
-        return qualify(sql, schema), values
-
     engine = create_async_engine(
         "postgresql+asyncpg://",
-        async_creator=connect,
+        async_creator=lambda: postgres.connect_as_reader(url),
         poolclass=NullPool,
         isolation_level="REPEATABLE READ",
         execution_options={"postgresql_readonly": True},
     )
-    event.listen(engine.sync_engine, "before_cursor_execute", name_tables, retval=True)
     async with AsyncSession(engine) as session:
         try:
             await session.connection()

@@ -18,7 +18,6 @@ from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, WAITING
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
-from dockyard.db.table_names import in_schema
 from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import Invocation, run_handler
@@ -44,7 +43,7 @@ COMPENSATION_TIMEOUT_FACTOR = 10
 WAIT_GRACE = timedelta(seconds=5)
 TRACKED = table(
     "tracked_choreographies", column("transaction_id", Text), column("parked_reason", Text), schema="dockyard"
-)
+).alias("dockyard_tracked")
 
 log = get_logger(__name__)
 
@@ -127,7 +126,6 @@ class ChoreographyTracker:
         self._deadline = _DeadlineCommand(f"{kind}:deadline", self._enforce_deadline, codec_for(None))
         self._on_abort: Hook | None = None
         self._on_close: Hook | None = None
-        self._table = in_schema(TRACKED)
         self._has_subscriber = False
         self._may_complete: WeakSet[Transaction] = WeakSet()
 
@@ -219,8 +217,8 @@ class ChoreographyTracker:
 
     def parked_reason(self, transaction_id: SQLColumnExpression[str]) -> ScalarSelect[str]:
         """Return a SQL expression for the reason why a choreography is parked, or NULL if it is not."""
-        reason = self._table.c.parked_reason
-        return select(reason).where(self._table.c.transaction_id == transaction_id, reason != "").scalar_subquery()
+        reason = TRACKED.c.parked_reason
+        return select(reason).where(TRACKED.c.transaction_id == transaction_id, reason != "").scalar_subquery()
 
     async def close(self, tx: Transaction, transaction_id: str, failure: Failure) -> None:
         """Run `on_close` and end a choreography, without waiting for its compensation. The admin API calls this."""
@@ -235,7 +233,6 @@ class ChoreographyTracker:
             raise StartupError(f"the choreography {self.kind} gets no events: pass it as `tracker` to `subscribe`")
         for step in self.steps:
             context.peer_address(step.action.participant)
-        self._table = in_schema(TRACKED, context.database.schema)
         context.get(TimerRunner).add(self._deadline)
         context.get(sql.start_maintenance)
 

@@ -238,7 +238,7 @@ async def open_context(
         settings.database_idle_transaction_timeout_seconds,
         settings.breakpoint_seconds,
     )
-    open_pool = partial(Database.open, url, timeouts=timeouts, schema=settings.database_schema)
+    open_pool = partial(Database.open, url, timeouts=timeouts)
     database = open_pool(settings.database_pool_size, application)
     short_timeouts = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
     short_lock_database = open_pool(SHORT_LOCK_POOL_SIZE, application, timeouts=short_timeouts, pool="short_lock")

@@ -56,7 +56,7 @@ async def join_session(context: ServiceContext, session: AsyncSession) -> AsyncI
     """Open a unit of work in a session's transaction. See `Service.transaction`."""
     context.database.check_event_loop()
     pooled = await _get_connection(session)
-    connection = JoinedConnection(session, pooled, context.database.schema)
+    connection = JoinedConnection(session, pooled)
     await _require_transaction(connection)
     checks = context.get(_SessionChecks)
     await checks.check_database(pooled.sync_engine, connection)

@@ -15,7 +15,6 @@ from typing import Generic, TypeVar
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.pg_notify import PgNotifyChannel
-from dockyard.db.table_names import schema_number
 from dockyard.errors import UnavailableError
 
 T = TypeVar("T")
@@ -199,8 +198,7 @@ class _SharedChannel:
     def __init__(self, context: ServiceContext) -> None:
         self.receivers: dict[str, Callable[[str], None]] = {}
         self._membership = context.membership
-        channel = f"dockyard_changes{schema_number(context.database.schema) or ''}"
-        self._channel = PgNotifyChannel(context.cluster_database, channel, self._receive, context.clock)
+        self._channel = PgNotifyChannel(context.cluster_database, "dockyard_changes", self._receive, context.clock)
         context.add_task(self._channel.run)
 
     def send(self, name: str, key: str) -> None:

@@ -10,10 +10,10 @@ Migrations
 
     A migration should only add, so that the previous version keeps running during an upgrade. One that removes
     something sets `oldest_code` to the oldest revision whose code still works. Each migration has its own transaction,
-    and may use Alembic's `autocommit_block`. `dockyard migrate merge SERVICE` joins the migrations of two branches.
+    or is one `autocommit_block` that is safe to repeat. `dockyard migrate merge SERVICE` joins two branches.
 
     Migrations run as the owner of the tables, and the service's role then gets its privileges without a `GRANT`. After
-    `op.execute("CALL make_append_only('entries')")`, it can only read that table and insert into it.
+    `op.execute("CALL dockyard.make_append_only('entries')")`, it can only read that table and insert into it.
 
 Prepared SQL
     `tx.connection` is a `Connection`, which runs `text()` constants as prepared statements. To write a batch with one

@@ -13,11 +13,7 @@ import asyncpg
 from sqlalchemy import JSON, TextClause
 from sqlalchemy.engine import make_url
 
-from dockyard.db.table_names import qualify
-
 Values = Mapping[str, Any]
-# The arguments that `qualify` takes after the SQL.
-Schemas = tuple[str, str]
 
 COMPILED_STATEMENTS_MAX = 2_000
 DIALECT = make_url("postgresql+asyncpg://").get_dialect()()
@@ -56,29 +52,29 @@ class _CompiledStatement(NamedTuple):
     defaults: Values
 
 
-async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values, schemas: Schemas) -> Rows:
+async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> Rows:
     """Run a SQL statement on an asyncpg connection and return its rows."""
-    return Rows(await driver.fetch(*bind(statement, values, schemas), record_class=Row))
+    return Rows(await driver.fetch(*bind(statement, values), record_class=Row))
 
 
-async def count(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values, schemas: Schemas) -> int:
+async def count(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> int:
     """Run an INSERT, UPDATE or DELETE and return how many rows it changed."""
-    status = await driver.execute(*bind(statement, values, schemas))
+    status = await driver.execute(*bind(statement, values))
     return int(status.split()[-1])
 
 
-def bind(statement: TextClause, values: Values, schemas: Schemas) -> list[Any]:
+def bind(statement: TextClause, values: Values) -> list[Any]:
     """Return the SQL of a fixed statement, followed by the values of its parameters."""
-    sql, names, defaults = _compile(statement, schemas)
+    sql, names, defaults = _compile(statement)
     return [sql, *(values[name] if name in values else defaults[name] for name in names)]
 
 
 @lru_cache(maxsize=COMPILED_STATEMENTS_MAX)
-def _compile(statement: TextClause, schemas: Schemas) -> _CompiledStatement:
+def _compile(statement: TextClause) -> _CompiledStatement:
     compiled = statement.compile(dialect=DIALECT)
     binds = compiled.binds
     needs_processing = any(bind.expanding or isinstance(bind.type, JSON) for bind in binds.values())
     if needs_processing or type(statement) is not TextClause:
         raise TypeError("only text() with plain parameters can run as a fixed statement; use `connection.session`")
     defaults = {name: bind.value for name, bind in binds.items() if not bind.required}
-    return _CompiledStatement(qualify(str(compiled), *schemas), tuple(compiled.positiontup or ()), defaults)
+    return _CompiledStatement(str(compiled), tuple(compiled.positiontup or ()), defaults)

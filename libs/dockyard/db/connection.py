@@ -15,7 +15,6 @@ from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
 from dockyard.db.session import IS_QUERY, HandlerSession
-from dockyard.db.table_names import qualify
 from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import InDoubtError
 from dockyard.runtime.clock import SystemClock
@@ -53,13 +52,7 @@ class Connection:
     """
 
     def __init__(
-        self,
-        pooled: AsyncConnection,
-        on_stale: Callable[[], None],
-        settings_sql: str,
-        idle_seconds_max: float,
-        schema: str,
-        rebuild_schema: str = "",
+        self, pooled: AsyncConnection, on_stale: Callable[[], None], settings_sql: str, idle_seconds_max: float
     ) -> None:
         assert pooled.sync_connection is not None
         self.guard = TransactionGuard()
@@ -71,7 +64,6 @@ class Connection:
         self._driver: asyncpg.Connection[Any] = self._dbapi.driver_connection
         self._on_stale = on_stale
         self._settings_sql = settings_sql
-        self._schemas = (schema, rebuild_schema)
         # Whether statements belong to a transaction, and whether the server has it open.
         self._is_transactional = self._has_begun = False
         # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
@@ -164,7 +156,7 @@ class Connection:
         """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
         await self._before_fixed_statement(getattr(statement, "text", ""))
         with self._using_driver():
-            return await fixed.fetch(self._driver, statement, values, self._schemas)
+            return await fixed.fetch(self._driver, statement, values)
 
     async def scalar(self, statement: TextClause, values: Values = NO_VALUES) -> Any:
         """Run a SQL `text()` constant and return the first value of its first row, or None if there are no rows."""
@@ -175,7 +167,7 @@ class Connection:
         """Run an INSERT, UPDATE or DELETE (a `text()` constant) and return how many rows it changed."""
         await self._before_fixed_statement(getattr(statement, "text", ""))
         with self._using_driver():
-            return await fixed.count(self._driver, statement, values, self._schemas)
+            return await fixed.count(self._driver, statement, values)
 
     async def run(self, command: str) -> None:
         """Run SQL that takes no parameters and is not worth preparing, such as DDL."""
@@ -361,12 +353,12 @@ class Connection:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
         if self._transaction is None and not self.guard.has_ended:
             self._transaction = self._sync.execution_options(isolation_level="AUTOCOMMIT").begin()
-            event.listen(self._sync, "before_cursor_execute", self._before_session_statement, retval=True)
+            event.listen(self._sync, "before_cursor_execute", self._before_session_statement)
             event.listen(self._sync, "rollback", self._on_session_rollback)
 
     def _before_session_statement(
-        self, connection: Any, _cursor: object, statement: str, values: object, context: ExecutionContext, _many: bool
-    ) -> tuple[str, object]:
+        self, connection: Any, _cursor: object, statement: str, _values: object, context: ExecutionContext, _many: bool
+    ) -> None:
         """Count a statement that SQLAlchemy is about to send, and make sure that it runs inside the transaction."""
         if self.is_closed:  # SQLAlchemy may have reconnected, and the statement would then run outside it.
             raise ConnectionLostError("the connection was closed")
@@ -378,7 +370,6 @@ class Connection:
         if context.execution_options.get("stream_results") and not self._is_streaming:
             self._is_streaming = True
             connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
-        return qualify(statement, *self._schemas), values
 
     def _on_session_rollback(self, _connection: object) -> None:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""

@@ -100,7 +100,6 @@ class Database:
 
     Attributes:
         name: The database's name.
-        schema: The schema of the framework's tables, or "" if the search path finds them.
         server_id: Identifies the server of the newest connection. It changes after a restart or a failover.
         engine: The `AsyncEngine`, for work that needs none of the libraries, such as a report.
     """
@@ -112,13 +111,10 @@ class Database:
         application_name: str,
         settings: Mapping[str, str],
         timeouts: DatabaseTimeouts,
-        schema: str = "",
         rebuild_schema: str = "",
     ) -> None:
         self.name = postgres.database_name(url)
-        self.schema = schema
         self.server_id = ""
-        self._rebuild_schema = rebuild_schema
         self._url = url
         self._application_name = application_name
         assignments = (f"set_config('{name}', {quote_literal(value)}, false)" for name, value in settings.items())
@@ -151,7 +147,6 @@ class Database:
         *,
         timeouts: DatabaseTimeouts = DEFAULT_TIMEOUTS,
         pool: str = "ordinary",
-        schema: str = "",
         rebuild_schema: str = "",
     ) -> "Database":
         """Create a database connection pool that connects on first use.
@@ -162,11 +157,10 @@ class Database:
             application_name: Shown in `pg_stat_activity`.
             timeouts: The timeouts of the connections.
             pool: The pool's label in metrics.
-            schema: The schema of the framework's tables, or "" if the search path finds them.
             rebuild_schema: The schema with the tables of a projection's rebuild. It comes first in the search path.
         """
         settings = SESSION_SETTINGS | timeouts.to_settings()
-        database = cls(url, pool_size, application_name, settings, timeouts, schema, rebuild_schema)
+        database = cls(url, pool_size, application_name, settings, timeouts, rebuild_schema)
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
         return database
@@ -195,9 +189,7 @@ class Database:
         with translate_errors(self.name):
             async with self.engine.connect() as pooled:
                 idle_seconds = self._timeouts.idle_transaction_seconds
-                connection = Connection(
-                    pooled, self._mark_stale, self._settings_sql, idle_seconds, self.schema, self._rebuild_schema
-                )
+                connection = Connection(pooled, self._mark_stale, self._settings_sql, idle_seconds)
                 try:
                     current_request().raise_if_expired()
                     yield connection

@@ -19,8 +19,8 @@ class JoinedConnection(Connection):
     the errors that the application already handles, such as a `DBAPIError` for a serialization failure.
     """
 
-    def __init__(self, session: AsyncSession, pooled: AsyncConnection, schema: str) -> None:
-        super().__init__(pooled, lambda: None, "", IDLE_SECONDS_MAX, schema)
+    def __init__(self, session: AsyncSession, pooled: AsyncConnection) -> None:
+        super().__init__(pooled, lambda: None, "", IDLE_SECONDS_MAX)
         self._own_session = session
 
     @property
@@ -49,5 +49,5 @@ class JoinedConnection(Connection):
         await self._before_statement()
         # The outbox relies on the application's row locks being taken before its own statements.
         await self._own_session.flush()
-        sql, *parameters = fixed.bind(statement, values, self._schemas)
+        sql, *parameters = fixed.bind(statement, values)
         return await self._pooled.exec_driver_sql(sql, tuple(parameters))

@@ -17,17 +17,15 @@ from alembic.script import Script
 from sqlalchemy import Connection, MetaData, inspect
 
 from dockyard.db.migration_history import History, SchemaMismatchError
-from dockyard.db.migration_runner import FRAMEWORK_TABLE, read_tables
-from dockyard.db.table_names import TABLES
 
 # Ruff uses the project's own configuration. The formatter cannot split a long string, so such a line gets a `noqa`.
 _RUFF_COMMANDS = (("format",), ("check", "--select=E501", "--add-noqa"), ("check", "--fix-only"), ("format",))
 _RUFF_TIMEOUT_SECONDS = 30
 
 
-def compare(connection: Connection, history: History, metadata: MetaData) -> list[Any]:
+def compare(connection: Connection, _history: History, metadata: MetaData) -> list[Any]:
     """Return the differences between the database and the models, in the format of Alembic's `compare_metadata`."""
-    context = MigrationContext.configure(connection, opts=_comparison_options(connection, history, metadata))
+    context = MigrationContext.configure(connection, opts=_comparison_options(metadata))
     return list(compare_metadata(context, metadata))
 
 
@@ -47,7 +45,7 @@ def write_revision(connection: Connection, history: History, metadata: MetaData,
         target_metadata=metadata,
         process_revision_directives=create_schemas,
         render_item=_import_own_type,
-        **_comparison_options(connection, history, metadata),
+        **_comparison_options(metadata),
     )
     revision = _name_next_revision(history, config)
     return _format(command.revision(config, message, autogenerate=True, rev_id=revision))
@@ -88,23 +86,14 @@ def _list_schemas(metadata: MetaData) -> set[str]:
     return {table.schema for table in metadata.tables.values() if table.schema}
 
 
-def _comparison_options(connection: Connection, history: History, metadata: MetaData) -> dict[str, Any]:
-    """Return the options that show autogenerate the models' schemas, and hide the framework's tables from it."""
-    schema = history.find_schema(connection)
-    hidden = {table for table, comment in read_tables(connection).items() if comment == FRAMEWORK_TABLE}
-    hidden |= {"dockyard_version", "alembic_version"}
+def _comparison_options(metadata: MetaData) -> dict[str, Any]:
+    """Return the options that show autogenerate only the models' schemas."""
+    if "dockyard" in _list_schemas(metadata):
+        raise SchemaMismatchError("the schema dockyard is the framework's: give the models another schema")
 
-    def is_hidden(name: str | None, in_schema: str | None) -> bool:
-        return (name in hidden and in_schema in (None, schema)) or (name in TABLES and in_schema == schema)
-
-    if taken := [table.name for table in metadata.tables.values() if is_hidden(table.name, table.schema)]:
-        raise SchemaMismatchError(
-            f"the framework has a table named {min(taken)}: give the model another table name, or set DATABASE_SCHEMA"
-        )
-
-    def include_name(name: str | None, kind: str, parents: dict[str, str | None]) -> bool:
+    def include_name(name: str | None, kind: str, _parents: object) -> bool:
         if kind == "schema":
             return name is None or name in _list_schemas(metadata)
-        return kind != "table" or not is_hidden(name, parents["schema_name"])
+        return (kind, name) != ("table", "alembic_version")  # An application may have a history of its own.
 
-    return {"include_schemas": True, "include_name": include_name, "version_table_schema": schema}
+    return {"include_schemas": True, "include_name": include_name}

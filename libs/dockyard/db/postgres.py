@@ -4,12 +4,12 @@ import asyncio
 import ssl
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 import asyncpg
 
-from dockyard.errors import StartupError, UnavailableError
+from dockyard.errors import StartupError
 
 CONNECT_TIMEOUT_SECONDS = 5.0
 
@@ -32,38 +32,16 @@ IGNORED_OPTIONS = frozenset(
 # asyncpg does not implement these, so a URL can prefer them but not require them.
 UNSUPPORTED_PROTECTIONS = ("channel_binding", "gssencmode")
 
-# Selects the fields of `TableSet`. The column's comment is a `migration_history.Record`.
-FIND_TABLE_SETS = """
-    SELECT nspname AS schema, coalesce(record ->> 'service', '') AS service,
-           coalesce(record ->> 'is_separate' = 'true', false) AS is_separate,
-           pg_table_is_visible(pg_class.oid) AS is_visible, pg_get_userbyid(relowner) = current_user AS is_owned
-      FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace,
-           CAST(col_description(pg_class.oid, 1) AS jsonb) AS record
-     WHERE relname = 'dockyard_version'
+# Lets another role find a service's own tables, even if only the service's role has their schema in its search path.
+# `dockyard.db.framework_schema` writes the comment.
+SEARCH_SERVICE_SCHEMA = """
+    SELECT set_config('search_path', quote_ident(name) || ', ' || current_setting('search_path'), false)
+      FROM substring(obj_description(to_regnamespace('dockyard'), 'pg_namespace'), '^service=[^ ]* schema=(.+)') AS name
+     WHERE name <> ALL(current_schemas(false))
 """
-PREPEND_SCHEMA = "SELECT set_config('search_path', quote_ident($1) || ', ' || current_setting('search_path'), false)"
-APPEND_SCHEMA = "SELECT set_config('search_path', current_setting('search_path') || ', ' || quote_ident($1), false)"
 
 # The errors that `connect` raises. An invalid URL is a ValueError.
 CONNECT_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
-
-
-class TableSet(NamedTuple):
-    """The framework's tables of one service in a database.
-
-    Attributes:
-        schema: The schema that has them.
-        service: The service's name, or "" if no migration has recorded it.
-        is_separate: Whether `DATABASE_SCHEMA` put them there. Otherwise they are beside the service's own tables.
-        is_visible: Whether the connection's search path finds them.
-        is_owned: Whether the connection's role owns them.
-    """
-
-    schema: str
-    service: str
-    is_separate: bool
-    is_visible: bool
-    is_owned: bool
 
 
 async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
@@ -97,40 +75,13 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
 
 async def connect_as_reader(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
     """Open a connection like `connect`, which finds a service's tables even if its role has another search path."""
-    connection, _ = await connect_to_service(url, "", **arguments)
-    return connection
-
-
-async def connect_to_service(url: str, name: str, **arguments: Any) -> tuple["asyncpg.Connection[Any]", str]:
-    """Return a connection like that of `connect_as_reader`, and the schema of the service's framework tables.
-
-    Raises:
-        UnavailableError: If the database has the tables of several services, and none has this name.
-    """
     connection = await connect(url, **arguments)
     try:
-        found = choose_table_set([TableSet(*row) for row in await connection.fetch(FIND_TABLE_SETS)], name)
-        if found and not found.is_visible:
-            # A separate schema comes last, because the application's tables may have the same names.
-            await connection.execute(APPEND_SCHEMA if found.is_separate else PREPEND_SCHEMA, found.schema)
+        await connection.execute(SEARCH_SERVICE_SCHEMA)
     except BaseException:
         connection.terminate()
         raise
-    return connection, found.schema if found else ""
-
-
-def choose_table_set(table_sets: Sequence[TableSet], service: str) -> TableSet | None:
-    """Return a service's tables for a caller that lacks its settings, or None if the database has none.
-
-    Raises:
-        UnavailableError: If the choice is ambiguous.
-    """
-    named = [item for item in table_sets if service and item.service == service]
-    candidates = named or [item for item in table_sets if item.is_visible] or table_sets
-    if len(candidates) > 1:
-        names = ", ".join(sorted(item.service or item.schema for item in candidates))
-        raise UnavailableError(f"the database has the tables of several services ({names}): name one of them")
-    return candidates[0] if candidates else None
+    return connection
 
 
 def _split_hosts(url: str) -> list[str]:

@@ -73,14 +73,13 @@ _GRANT_PRIVILEGES = r"""
 # Before the first migration, the database's owner counts.
 _IS_OWNER = """
     pg_has_role(coalesce((SELECT relowner FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
-                           WHERE relname = 'dockyard_version' AND nspname = {schema}),
-                         (SELECT relowner FROM pg_class WHERE oid = to_regclass('dockyard_version')),
+                           WHERE relname = 'dockyard_version' AND nspname = 'dockyard'),
                          (SELECT datdba FROM pg_database WHERE datname = current_database())), 'MEMBER')
 """
 _FIND_EXCESS_PRIVILEGE = text(
     f"""
     SELECT CASE
-        WHEN {_IS_OWNER.format(schema=":schema")} THEN 'owns the tables'
+        WHEN {_IS_OWNER} THEN 'owns the tables'
         WHEN EXISTS (SELECT FROM pg_database WHERE datname = current_database()
                         AND (pg_has_role(datdba, 'MEMBER') OR has_database_privilege(oid, 'CREATE, TEMPORARY')))
             THEN 'can create schemas or temporary tables'
@@ -104,11 +103,11 @@ class DatabaseRole:
     is_owner: bool
 
 
-async def read_role(url: str, schema: str = "") -> DatabaseRole:
-    """Connect with a URL, and describe its role for a `DATABASE_SCHEMA`. Raises one of `postgres.CONNECT_ERRORS`."""
+async def read_role(url: str) -> DatabaseRole:
+    """Connect with a URL, and describe its role. Raises one of `postgres.CONNECT_ERRORS`."""
     connection = await postgres.connect(url)
     try:
-        (row,) = await connection.fetch(f"SELECT current_user, {_IS_OWNER.format(schema='$1')}", schema)
+        (row,) = await connection.fetch(f"SELECT current_user, {_IS_OWNER}")
         return DatabaseRole(*row)
     finally:
         await connection.close()
@@ -125,7 +124,7 @@ def build_grant_statement(role: str, only_schema: str = "") -> str:
 async def warn_about_excess_privileges(database: Database) -> None:
     """Log a warning if the service's role could change or hide the rows of append-only tables."""
     async with database.read() as connection:
-        excess = await connection.scalar(_FIND_EXCESS_PRIVILEGE, {"schema": database.schema})
+        excess = await connection.scalar(_FIND_EXCESS_PRIVILEGE)
     if excess:
         log.warning(
             "the service's database role %s, so append-only tables are not protected from it: create a separate owner"

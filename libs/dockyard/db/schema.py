@@ -1,7 +1,7 @@
 """Schema migrations with Alembic, and the schema check at start-up.
 
 A database has two histories: that of the framework's tables, recorded in `dockyard_version`, and optionally that of the
-service's tables, recorded in `alembic_version`. Both version tables are in the schema of the framework's tables.
+service's tables, recorded in `alembic_version`. Both version tables are in the schema `dockyard`.
 
 Both follow expand and contract. By default a migration only adds, so the previous version of a service keeps running on
 the new schema, during a rolling upgrade and after a rollback. A migration that removes something sets `oldest_code` to
@@ -11,8 +11,7 @@ the oldest revision whose code still works. See docs/migrations.md.
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -34,7 +33,6 @@ from dockyard.db.migration_runner import (
 )
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.settings import SCHEMA_PATTERN
 from dockyard.telemetry.logs import get_logger
 
 T = TypeVar("T")
@@ -47,7 +45,7 @@ LOCK_RETRY_DELAY_SECONDS = 1.0
 _FRAMEWORK = History("framework", Path(__file__).parents[1] / "migrations", "dockyard_version")
 _service_history = partial(History, "service", version_table="alembic_version")
 # Finds a migration that cannot be tried and rolled back. A new enum value is usable only after a commit.
-_NEEDS_COMMIT = re.compile(r"autocommit_block|\([\"']commit;?[\"']\)|\badd\s+value\b", re.I)
+_NEEDS_COMMIT = re.compile(r"autocommit_block|\badd\s+value\b", re.I)
 _TRY_LOCK = text(f"SELECT pg_try_advisory_xact_lock({ADVISORY_LOCK})")
 _PREPARED = text("SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE database = current_database()")
 
@@ -75,20 +73,18 @@ async def check_schema(database: Database, directory: Path | None, service: str 
 
     Raises:
         SchemaMismatchError: If the schema is older than the code, is newer and incompatible with it, or comes from a
-            migration that was deleted or is on another branch, or if `DATABASE_SCHEMA` has changed.
-        StartupError: If the server is not usable.
+            migration that was deleted or is on another branch.
+        StartupError: If the server is not usable, or the database is another service's.
     """
     await database.check_server()
     with translate_errors(database.name):
         async with database.engine.connect() as connection:
-            await connection.run_sync(framework_schema.check_place, database.schema, service, database.name)
-            for history in _list_histories(directory, database.schema):
+            await connection.run_sync(framework_schema.check, service, database.name)
+            for history in _list_histories(directory):
                 await connection.run_sync(history.check, database.name, service or "PACKAGE")
 
 
-async def migrate(
-    url: str, directory: Path | None = None, *, owner_url: str = "", schema: str | None = None, service: str = ""
-) -> bool:
+async def migrate(url: str, directory: Path | None = None, *, owner_url: str = "", service: str = "") -> bool:
     """Upgrade the framework's and a service's tables. A newer schema is left as it is.
 
     Each migration has its own transaction, and one process at a time migrates a database. If a migration fails, the
@@ -99,9 +95,7 @@ async def migrate(
         directory: The service's `migrations` directory, or None if it has no tables of its own.
         owner_url: The URL of the role that owns the tables. It runs the migrations, and gives the service's role its
             privileges. Without it, or while the service's role still owns the tables, that role runs the migrations.
-        schema: The setting `DATABASE_SCHEMA`. By default, the framework's tables stay where they are, and new ones go
-            beside the service's own.
-        service: The service's name. It tells the framework's tables apart if several services share a database.
+        service: The service's name. It is recorded, and the database is then refused to any other service.
 
     Returns:
         True if the schema was out of date.
@@ -111,18 +105,17 @@ async def migrate(
             fails, or other transactions held the locks during every attempt.
     """
     database = postgres.database_name(url)
-    service_role = await _find_restricted_role(url, owner_url, schema or "") if owner_url else ""
+    service_role = await _find_restricted_role(url, owner_url) if owner_url else ""
+    histories = _list_histories(directory)
     async with _connect(owner_url if service_role else url) as connection:
-        schema = await _find_schema(connection, service) if schema is None else schema
-        histories = _list_histories(directory, schema)
-        found = await connection.run_sync(framework_schema.check_place, schema, service, database)
+        await connection.run_sync(framework_schema.check, service, database)
         # Without the lock, so that a replica of the previous release can restart during a long migration.
         if not any([await connection.run_sync(_read_pending, history, database) for history in histories]):
-            # A restore may have lost the privileges. A process that holds the lock grants them itself.
-            if service_role and await connection.scalar(_TRY_LOCK):
-                await connection.exec_driver_sql(_build_grant(histories, service_role))
-            if service and found and found.is_owned and not found.service and await connection.scalar(_TRY_LOCK):
-                await connection.run_sync(histories[0].record_service, service)
+            # A restore may have lost the privileges or the name. A process that holds the lock sets them itself.
+            if await connection.scalar(_TRY_LOCK):
+                await connection.run_sync(framework_schema.record_service, service)
+                if service_role:
+                    await connection.exec_driver_sql(_build_grant(histories, service_role))
             await connection.commit()
             return False
         await _lock(connection)
@@ -130,7 +123,7 @@ async def migrate(
     return True
 
 
-async def create_revision(url: str, metadata: MetaData, directory: Path, message: str, schema: str = "") -> Path:
+async def create_revision(url: str, metadata: MetaData, directory: Path, message: str) -> Path:
     """Write the migration from a service's existing migrations to its models, and return the new file.
 
     Uses Alembic's autogenerate. The database is used as in `find_schema_differences`.
@@ -140,13 +133,12 @@ async def create_revision(url: str, metadata: MetaData, directory: Path, message
         metadata: The metadata of the service's SQLAlchemy models.
         directory: The service's `migrations` directory. It is created if necessary.
         message: What the migration does, such as "add rooms".
-        schema: The setting `DATABASE_SCHEMA`.
 
     Raises:
-        StartupError: If the server is not usable, or a model has the name of one of the framework's tables.
+        StartupError: If the server is not usable, or a model is in the schema `dockyard`.
     """
     write = partial(migration_generator.write_revision, metadata=metadata, message=message)
-    return await _run_on_upgraded_schema(url, directory, schema, write)
+    return await _run_on_upgraded_schema(url, directory, write)
 
 
 def merge_heads(directory: Path) -> Path | None:
@@ -159,7 +151,7 @@ def merge_heads(directory: Path) -> Path | None:
     return migration_generator.write_merge(history) if len(history.heads) > 1 else None
 
 
-async def find_schema_differences(url: str, metadata: MetaData, directory: Path | None, schema: str = "") -> list[Any]:
+async def find_schema_differences(url: str, metadata: MetaData, directory: Path | None) -> list[Any]:
     """Compare a service's SQLAlchemy models with the tables that its migrations create.
 
     Finds what Alembic's autogenerate finds: tables, columns, types, nullability, indexes, unique constraints and
@@ -176,43 +168,26 @@ async def find_schema_differences(url: str, metadata: MetaData, directory: Path 
         url: The URL of the service's database, or of an empty one. If it lacks migrations, the URL must be the owner's.
         metadata: The metadata of the service's models.
         directory: The service's `migrations` directory.
-        schema: The setting `DATABASE_SCHEMA`, which is needed only if the database is empty or shared.
 
     Returns:
         The changes that a further migration would have to make, in the format of Alembic's `compare_metadata`, such as
         `("add_column", None, "rooms", Column(...))`.
 
     Raises:
-        StartupError: If the server is not usable, or a model has the name of one of the framework's tables.
+        StartupError: If the server is not usable, or a model is in the schema `dockyard`.
     """
-    return await _run_on_upgraded_schema(
-        url, directory, schema, partial(migration_generator.compare, metadata=metadata)
-    )
+    return await _run_on_upgraded_schema(url, directory, partial(migration_generator.compare, metadata=metadata))
 
 
-def _list_histories(directory: Path | None, schema: str) -> list[History]:
-    framework = _framework_history(schema)
-    return [framework] if directory is None else [framework, _service_history(directory, schema=schema)]
+def _list_histories(directory: Path | None) -> list[History]:
+    return [_FRAMEWORK] if directory is None else [_FRAMEWORK, _service_history(directory)]
 
 
-@cache
-def _framework_history(schema: str) -> History:
-    if not SCHEMA_PATTERN.match(schema):
-        raise StartupError(f"DATABASE_SCHEMA must match {SCHEMA_PATTERN.pattern}, but is {schema!r}")
-    return replace(_FRAMEWORK, schema=schema)
-
-
-async def _find_schema(connection: AsyncConnection, service: str) -> str:
-    """Return the `DATABASE_SCHEMA` with which a database was migrated."""
-    found = postgres.choose_table_set(await connection.run_sync(framework_schema.read_table_sets), service)
-    return found.schema if found and found.is_separate else ""
-
-
-async def _find_restricted_role(url: str, owner_url: str, schema: str) -> str:
+async def _find_restricted_role(url: str, owner_url: str) -> str:
     """Return the name of the service's role, or "" if it owns the tables."""
     database = postgres.database_name(url)
     try:
-        role = await roles.read_role(url, schema)
+        role = await roles.read_role(url)
     except postgres.CONNECT_ERRORS as error:
         raise postgres.explain_connect_error(url, error) from error
     if role.is_owner:
@@ -251,7 +226,7 @@ def _read_pending(connection: Connection, history: History, database: str) -> li
 
 def _build_grant(histories: list[History], role: str) -> str:
     """Return the statement that grants a role its privileges. An application that migrates itself also grants them."""
-    return roles.build_grant_statement(role, histories[0].schema if len(histories) == 1 else "")
+    return roles.build_grant_statement(role, "dockyard" if len(histories) == 1 else "")
 
 
 async def _upgrade(
@@ -264,15 +239,16 @@ async def _upgrade(
     service_role: str = "",
 ) -> None:
     """Apply the pending migrations, and retry while a table is locked."""
-    schema, grant = histories[0].schema, service_role and _build_grant(histories, service_role)
+    grant = service_role and _build_grant(histories, service_role)
 
     def attempt(connection: Connection, lock_timeout_ms: int) -> None:
-        if framework_schema.check_place(connection, schema, service, database) is None:
-            framework_schema.check_names_are_free(connection, schema, next(iter(histories[1:]), None), database)
-            if schema:
-                framework_schema.create_schema(connection, schema, service_role)
+        framework_schema.create(connection)
+        framework_schema.check(connection, service, database)
+        framework_schema.record_service(connection, service)
+        if histories[1:] and not histories[1].read_version(connection).heads:
+            framework_schema.check_not_applied_by_application(connection, histories[1], database)
         for history in histories:
-            Upgrade(connection, history, database, lock_timeout_ms, grant, service).run(commit=commit)
+            Upgrade(connection, history, database, lock_timeout_ms, grant).run(commit=commit)
 
     failure = ""
     for lock_timeout_ms in LOCK_TIMEOUTS_MS:
@@ -286,13 +262,11 @@ async def _upgrade(
     raise StartupError(f"{failure}; {await _describe_blockers(connection)}")
 
 
-async def _run_on_upgraded_schema(
-    url: str, directory: Path | None, schema: str, work: Callable[[Connection, History], T]
-) -> T:
+async def _run_on_upgraded_schema(url: str, directory: Path | None, work: Callable[[Connection, History], T]) -> T:
     """Apply all migrations, call `work`, and roll back what can be rolled back."""
     database = postgres.database_name(url)
     async with _connect(url) as connection:
-        histories = _list_histories(directory, schema or await _find_schema(connection, ""))
+        histories = _list_histories(directory)
         await _lock(connection)
         commit = await connection.run_sync(_must_commit, histories, database)
         await _upgrade(connection, histories, database, commit=commit)

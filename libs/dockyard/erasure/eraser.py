@@ -14,7 +14,7 @@ from dockyard.erasure.contract import ErasureRequest, ErasureResult
 from dockyard.errors import PendingError, RejectedError, UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.loading import restore
-from dockyard.eventsourcing.rebuild import rebuild_prefix
+from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
 from dockyard.eventsourcing.store import PostgresEventStore
 from dockyard.eventsourcing.watching import RECENT_SECONDS
 from dockyard.execution.signatures import name_of
@@ -86,7 +86,7 @@ HAS_OLDER_TRANSACTION = text(
     """
 )
 SELECT_REBUILD = text(
-    "SELECT substr(nspname, length(:prefix) + 1) FROM pg_namespace WHERE nspname ~ ('^' || :prefix || '[a-z_]')"
+    "SELECT substr(nspname, length(:prefix) + 1) FROM pg_namespace WHERE starts_with(nspname, :prefix)"
 )
 
 
@@ -208,7 +208,7 @@ class Eraser:
         connection, subject = tx.connection, {"subject": request.subject}
         if await connection.scalar(HAS_VALUES, subject):
             raise _waiting_for("the subject's records to stop changing")
-        if projection := await connection.scalar(SELECT_REBUILD, {"prefix": rebuild_prefix(self._database.schema)}):
+        if projection := await connection.scalar(SELECT_REBUILD, {"prefix": SCHEMA_PREFIX}):
             raise _waiting_for(f"the rebuild of {projection} to end; if it has stopped, start it again")
         await connection.execute(DELETE_SNAPSHOTS, subject)
         await connection.execute(CLEAR_QUARANTINE_REASONS, subject)

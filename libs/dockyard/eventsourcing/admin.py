@@ -11,7 +11,7 @@ from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.core.context import ServiceContext
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
-from dockyard.eventsourcing.rebuild import SELECT_PROGRESS, RebuildProgress
+from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS, RebuildProgress
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 from dockyard.runtime.request_metadata import callers_key
@@ -95,7 +95,7 @@ class ProjectionAdmin:
         projections = []
         async with self._get_context().database.read() as connection:
             for name in self._projections:
-                position, newest, count = (await connection.execute(SELECT_PROGRESS, {"view": name})).one()
+                position, newest, count = (await connection.execute(SELECT_LIVE_PROGRESS, {"view": name})).one()
                 projections.append(
                     ProjectionOut(name=name, position=position, newest=newest, quarantined_streams=count)
                 )

@@ -10,7 +10,6 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
-from dockyard.db.table_names import in_schema
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
@@ -33,8 +32,8 @@ NAME_LENGTH_MAX = 50
 NAME_PATTERN = re.compile(rf"[a-z_][a-z0-9_]{{0,{NAME_LENGTH_MAX - 1}}}")
 CATCH_UP_TIMEOUT_SECONDS = 5.0
 
-CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger), schema="dockyard")
-QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"), schema="dockyard")
+CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger), schema="dockyard").alias()
+QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"), schema="dockyard").alias()
 
 
 class Projection:
@@ -66,7 +65,6 @@ class Projection:
         self.function = function
         self._applier = applier
         self._get_context = get_context
-        self._schema = "dockyard"
 
     async def catch_up(self, position: int | None = None, *, timeout_seconds: float = CATCH_UP_TIMEOUT_SECONDS) -> None:
         """Wait until the read model includes earlier writes (read-your-writes consistency).
@@ -97,9 +95,8 @@ class Projection:
     @property
     def checkpoint(self) -> ColumnElement[int]:
         """A SQL expression for the position that the read model has reached. Select it together with the rows."""
-        checkpoints = in_schema(CHECKPOINTS, self._schema)
-        reached = func.coalesce(func.max(checkpoints.c.sequence), 0)
-        return select(reached).where(checkpoints.c.name == self.name).scalar_subquery()
+        reached = func.coalesce(func.max(CHECKPOINTS.c.sequence), 0)
+        return select(reached).where(CHECKPOINTS.c.name == self.name).scalar_subquery()
 
     def is_quarantined(self, aggregate_id: Any) -> ColumnElement[bool]:
         """Return a SQL expression that is true if an aggregate's rows are stale because one of its events failed.
@@ -107,8 +104,7 @@ class Projection:
         Args:
             aggregate_id: An id, or the column that holds it.
         """
-        quarantine = in_schema(QUARANTINE, self._schema)
-        return exists().where(quarantine.c.projection == self.name, quarantine.c.stream_id == aggregate_id)
+        return exists().where(QUARANTINE.c.projection == self.name, QUARANTINE.c.stream_id == aggregate_id)
 
     async def rebuild(self, key: str) -> RebuildProgress:
         """Replay events into new tables for a few seconds at most, while the old tables serve queries.
@@ -123,20 +119,12 @@ class Projection:
         """
         context = self._get_context()
         names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self._tables]
-        rebuilder = ProjectionRebuilder(
-            context.settings.database_url,
-            context.database.schema,
-            self.name,
-            self._classes,
-            names,
-            self._apply,
-            context.clock,
-        )
+        url = context.settings.database_url
+        rebuilder = ProjectionRebuilder(url, self.name, self._classes, names, self._apply, context.clock)
         return await rebuilder.resume(key)
 
     def open(self, context: ServiceContext) -> None:
         """Start the projector. The service calls this at startup."""
-        self._schema = context.database.schema
         projector = context.get(self._create_projector)
         context.add_task(projector.run)
         for cls in self._classes.values():

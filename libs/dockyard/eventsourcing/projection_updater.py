@@ -7,11 +7,11 @@ starts, because a new version may contain a fix. See docs/patterns.md.
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
+from functools import cache, partial
 from itertools import groupby
 
-from sqlalchemy import Double, bindparam, text
+from sqlalchemy import TextClause, text
 
-from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.errors import DATABASE_ERRORS, sqlstate, translate_errors
@@ -35,45 +35,40 @@ CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED
 
 log = get_logger(__name__)
 
-INSERT_CHECKPOINT = text("INSERT INTO dockyard.projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING")
+# In these statements, `{prefix}` selects the live checkpoint and quarantine, or a rebuild's copies of them.
+INSERT_CHECKPOINT = "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
 # Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
 # `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
 STATE_SQL = """
     SELECT sequence, count, seconds, is_due
-      FROM dockyard.projections CROSS JOIN LATERAL (
+      FROM {prefix}projections AS checkpoint CROSS JOIN LATERAL (
             SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
                    coalesce(min(retry_at) <= now(), false) AS is_due
-              FROM dockyard.quarantined_streams WHERE projection = projections.name) AS quarantine
+              FROM {prefix}quarantined_streams WHERE projection = checkpoint.name) AS quarantine
      WHERE name = :name
 """
-LOCK_STATE = text(f"{STATE_SQL} FOR UPDATE OF projections")
-SELECT_STATE = text(f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state")  # noqa: S608
+LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
+SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
 # Also returns those of the given streams that are quarantined.
-ADVANCE_CHECKPOINT = text(
-    """
-    UPDATE dockyard.projections SET sequence = :sequence WHERE name = :name
-    RETURNING ARRAY(SELECT stream_id FROM dockyard.quarantined_streams
-                     WHERE projection = :name AND stream_id = ANY(:stream_ids))
-    """
-).bindparams(*text_arrays("stream_ids"))
-
-QUARANTINE_STREAM = text(
-    """
-    INSERT INTO dockyard.quarantined_streams (projection, stream_id, reason, from_position, retry_at)
+ADVANCE_CHECKPOINT = """
+    UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
+    RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
+                     WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
+"""
+QUARANTINE_STREAM = f"""
+    INSERT INTO {{prefix}}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
     VALUES (:name, :stream_id, :reason, :from_position, now() + interval '1 second')
     ON CONFLICT (projection, stream_id) DO UPDATE
-       SET reason = excluded.reason, attempts = quarantined_streams.attempts + 1,
-           retry_at = now() + make_interval(secs => least(2.0 ^ least(quarantined_streams.attempts, 30), :seconds_max))
-    """
-).bindparams(bindparam("seconds_max", RETRY_DELAY_SECONDS_MAX, type_=Double))
-SELECT_DUE = text(
-    """
-    SELECT stream_id, from_position FROM dockyard.quarantined_streams WHERE projection = :name AND retry_at <= now()
+       SET reason = excluded.reason, attempts = earlier.attempts + 1,
+           retry_at = now() + make_interval(secs => least(2.0 ^ least(earlier.attempts, 30), {RETRY_DELAY_SECONDS_MAX}))
+"""  # noqa: S608
+SELECT_DUE = """
+    SELECT stream_id, from_position FROM {prefix}quarantined_streams WHERE projection = :name AND retry_at <= now()
      ORDER BY retry_at LIMIT :limit
-    """
-)
-MARK_ALL_DUE = text("UPDATE dockyard.quarantined_streams SET retry_at = now() WHERE projection = :name")
-RELEASE_STREAM = text("DELETE FROM dockyard.quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
+"""
+MARK_ALL_DUE = "UPDATE {prefix}quarantined_streams SET retry_at = now() WHERE projection = :name"
+RELEASE_STREAM = "DELETE FROM {prefix}quarantined_streams WHERE projection = :name AND stream_id = :stream_id"
+LIVE_PREFIX = "dockyard."
 
 # Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
 ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]
@@ -100,7 +95,15 @@ class ProjectionUpdater:
     A failure delays one event stream or the whole read model, but no event is ever skipped.
     """
 
-    def __init__(self, database: Database, name: str, stream_types: Collection[str], apply: ProjectionHandler) -> None:
+    def __init__(
+        self,
+        database: Database,
+        name: str,
+        stream_types: Collection[str],
+        apply: ProjectionHandler,
+        prefix: str = LIVE_PREFIX,
+    ) -> None:
+        self._statement = partial(with_prefix, prefix=prefix)
         self._database = database
         self._stream_types = stream_types
         self._name = name
@@ -115,7 +118,9 @@ class ProjectionUpdater:
         The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
         """
         async with self._database.read() as connection:
-            ((newest, position, *quarantine),) = await connection.execute(SELECT_STATE, {"name": self._name})
+            ((newest, position, *quarantine),) = await connection.execute(
+                self._statement(SELECT_STATE), {"name": self._name}
+            )
         return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
@@ -159,7 +164,7 @@ class ProjectionUpdater:
         # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
         stream_ids = [event.stream_id for event in page.events]
         params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
-        quarantined = set(await connection.scalar(ADVANCE_CHECKPOINT, params))
+        quarantined = set(await connection.scalar(self._statement(ADVANCE_CHECKPOINT), params))
         events = [
             event
             for event in page.events
@@ -171,9 +176,9 @@ class ProjectionUpdater:
 
     async def _lock_checkpoint(self, connection: Connection) -> tuple[int, QuarantineStats]:
         if self._is_first_batch:
-            await connection.execute(INSERT_CHECKPOINT, {"name": self._name})
-            await connection.execute(MARK_ALL_DUE, {"name": self._name})
-        ((position, *quarantine),) = await connection.execute(LOCK_STATE, {"name": self._name})
+            await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
+            await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
+        ((position, *quarantine),) = await connection.execute(self._statement(LOCK_STATE), {"name": self._name})
         return position, QuarantineStats(*quarantine)
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
@@ -187,12 +192,16 @@ class ProjectionUpdater:
         """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
         async with self._database.transaction() as connection:
             position, _ = await self._lock_checkpoint(connection)
-            due = await connection.execute(SELECT_DUE, {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX})
+            due = await connection.execute(
+                self._statement(SELECT_DUE), {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX}
+            )
             for stream_id, from_position in due:
                 events = await self._load_stream(connection, stream_id)
                 unapplied = [event for event in events if from_position <= event.position <= position]
                 if not unapplied or await self._apply_or_quarantine(connection, stream_id, unapplied):
-                    await connection.execute(RELEASE_STREAM, {"name": self._name, "stream_id": stream_id})
+                    await connection.execute(
+                        self._statement(RELEASE_STREAM), {"name": self._name, "stream_id": stream_id}
+                    )
                     log.info(
                         "projection released a quarantined stream",
                         extra={"projection": self._name, "stream_id": stream_id},
@@ -214,7 +223,7 @@ class ProjectionUpdater:
             log.error("projection quarantined a stream", extra=extra, exc_info=error)
             reason = to_safe_text(describe_exception(error), REASON_LENGTH_MAX)
             params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
-            await connection.execute(QUARANTINE_STREAM, {"name": self._name, **params})
+            await connection.execute(self._statement(QUARANTINE_STREAM), {"name": self._name, **params})
         return error is None
 
     async def _try_stream(
@@ -234,6 +243,12 @@ class ProjectionUpdater:
                 raise
             return error
         return None
+
+
+@cache
+def with_prefix(statement: str, prefix: str) -> TextClause:
+    """Return a fixed statement on the live checkpoint and quarantine, or on a rebuild's copies of them."""
+    return text(statement.format(prefix=prefix))
 
 
 def _is_poison_event_error(error: Exception) -> bool:

@@ -17,7 +17,6 @@ import re
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from functools import cache
 from hashlib import sha256
 from typing import Any
 
@@ -27,14 +26,13 @@ from asyncpg import (
     InvalidSchemaNameError,
     UndefinedTableError,
 )
-from sqlalchemy import Double, TextClause, bindparam, event, text
+from sqlalchemy import Double, bindparam, event, text
 
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.db.table_names import REBUILD_TABLES, qualify, schema_number
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
-from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
+from dockyard.eventsourcing.projection_updater import LIVE_PREFIX, ProjectionHandler, ProjectionUpdater, with_prefix
 from dockyard.eventsourcing.store import StoredEvent
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
@@ -42,7 +40,8 @@ from dockyard.telemetry.logs import get_logger
 
 # `run_rebuild_step` puts this before the name that it gets.
 SCHEMA_PREFIX = "rebuilding_"
-IDENTIFIER_LENGTH_MAX = 63
+# A rebuild works on its own copies of these tables.
+BOOKKEEPING_TABLES = ("dockyard.projections", "dockyard.quarantined_streams")
 # Approximate duration of one catch-up phase. The client repeats its request until the rebuild is done.
 TIME_SLICE_SECONDS = 1.0
 # An attempt that has not been resumed for this long has expired, and another attempt may take over its work.
@@ -72,14 +71,14 @@ COUNT_TABLE_USES = text(
      WHERE relid = ANY(CAST(:oids AS oid[]))
     """
 )
-# In the statements that are strings, `{schema}` stands for the schema of the live checkpoint and quarantine.
-# With `dockyard` in its place, they are the rebuild's own copies.
 # Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
-LOCK_LIVE_CHECKPOINT = """
-    INSERT INTO {schema}.projections AS serving (name, sequence) VALUES (:view, 0)
+LOCK_LIVE_CHECKPOINT = text(
+    """
+    INSERT INTO dockyard.projections AS serving (name, sequence) VALUES (:view, 0)
     ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
-"""
-# Changes the schema with the privileges of the tables' owner. The framework's migration `v6` defines the function.
+    """
+)
+# Changes the schema with the privileges of the tables' owner.
 RUN_STEP = text(
     """
     SELECT dockyard.run_rebuild_step(:step, :view, CAST(:tables AS regclass[]), CAST(:bookkeeping AS regclass[]), :run)
@@ -98,18 +97,17 @@ SELECT_BUILT_BY = text("SELECT obj_description(to_regclass(:table), 'pg_class')"
 
 # The checkpoint never moves backwards, which preserves read-your-writes consistency.
 COPY_CHECKPOINT = """
-    INSERT INTO {schema}.projections AS serving (name, sequence) SELECT name, sequence FROM dockyard.projections
+    INSERT INTO dockyard.projections AS serving (name, sequence) SELECT name, sequence FROM {prefix}projections
     ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
 """
-DELETE_QUARANTINE = "DELETE FROM {schema}.quarantined_streams WHERE projection = :view"
-COPY_QUARANTINE = "INSERT INTO {schema}.quarantined_streams SELECT * FROM dockyard.quarantined_streams"
-SELECT_PROGRESS = text(
-    """
+DELETE_QUARANTINE = text("DELETE FROM dockyard.quarantined_streams WHERE projection = :view")
+COPY_QUARANTINE = "INSERT INTO dockyard.quarantined_streams SELECT * FROM {prefix}quarantined_streams"
+SELECT_PROGRESS = """
     SELECT coalesce(max(sequence), 0), coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0),
-           (SELECT count(*) FROM dockyard.quarantined_streams WHERE projection = :view)
-      FROM dockyard.projections WHERE name = :view
-    """
-)
+           (SELECT count(*) FROM {prefix}quarantined_streams WHERE projection = :view)
+      FROM {prefix}projections WHERE name = :view
+"""
+SELECT_LIVE_PROGRESS = with_prefix(SELECT_PROGRESS, LIVE_PREFIX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +154,6 @@ class ProjectionRebuilder:
     def __init__(
         self,
         url: str,
-        framework_schema: str,
         projection: str,
         stream_types: Collection[str],
         tables: Sequence[str],
@@ -164,13 +161,12 @@ class ProjectionRebuilder:
         clock: Clock,
     ) -> None:
         self._url = url
-        self._framework_schema = framework_schema
-        self._schema = (rebuild_prefix(framework_schema) + projection)[:IDENTIFIER_LENGTH_MAX]
+        self._schema = SCHEMA_PREFIX + projection
+        self._prefix = f"{self._schema}.dockyard_"
         self._stream_types = stream_types
         self._table_names = tables
-        # Both are looked up at the start of each request.
+        # Looked up at the start of each request.
         self._tables: list[_LiveTable] = []
-        self._live_schema = ""
         self._projection = projection
         self._apply = apply
         self._clock = clock
@@ -210,20 +206,16 @@ class ProjectionRebuilder:
         async with database.read() as connection:
             if not is_done:
                 with suppress(InvalidSchemaNameError, UndefinedTableError):
-                    return RebuildProgress(is_done, *(await connection.execute(SELECT_PROGRESS, values)).one())
-            of_live_tables = text(qualify(SELECT_PROGRESS.text, self._framework_schema))
-            return RebuildProgress(is_done, *(await connection.execute(of_live_tables, values)).one())
+                    of_copies = with_prefix(SELECT_PROGRESS, self._prefix)
+                    return RebuildProgress(is_done, *(await connection.execute(of_copies, values)).one())
+            return RebuildProgress(is_done, *(await connection.execute(SELECT_LIVE_PROGRESS, values)).one())
 
     async def _locate_tables(self, database: Database) -> None:
         async with database.transaction() as connection:
             await connection.run("SET LOCAL search_path TO DEFAULT")
-            checkpoints, *rows = await connection.execute(
-                LOCATE_TABLES, {"tables": [qualify("dockyard.projections", self._framework_schema), *self._table_names]}
-            )
-        # Always in quotes, so that a schema named dockyard is not replaced with that of the copies.
-        self._live_schema = checkpoints.schema if checkpoints.schema.startswith('"') else f'"{checkpoints.schema}"'
+            rows = await connection.execute(LOCATE_TABLES, {"tables": self._table_names})
         self._tables = [_LiveTable(row.oid, row.schema, row.name) for row in rows]
-        names = [*REBUILD_TABLES, *(row.name for row in rows)]
+        names = [row.name for row in rows]
         if ambiguous := [row.name for row in rows if row.is_shadowing or names.count(row.name) > 1]:
             raise ConflictError(
                 f"cannot rebuild {self._projection}, because two schemas have a table {ambiguous[0]}: rename one",
@@ -261,7 +253,7 @@ class ProjectionRebuilder:
             ConflictError: If another attempt is active.
         """
         async with database.transaction() as connection:
-            await connection.execute(_in_schema(LOCK_LIVE_CHECKPOINT, self._live_schema), {"view": self._projection})
+            await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
             if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0].full_name}) == attempt_id:
                 return True
             existing = (
@@ -285,7 +277,7 @@ class ProjectionRebuilder:
 
     async def _build(self, database: Database, attempt_id: str) -> bool:
         """Replay events into the new read model for a limited time, and return whether it has gone live."""
-        updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply_to_copies)
+        updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply_to_copies, self._prefix)
         if not await self._catch_up(updater):
             return False
         async with database.read() as connection:
@@ -321,39 +313,25 @@ class ProjectionRebuilder:
         Raises:
             LockTimeoutError: If running queries hold a lock on the live table.
         """
-        await connection.execute(_in_schema(LOCK_LIVE_CHECKPOINT, self._live_schema), {"view": self._projection})
+        await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
         await updater.advance_within(connection)
-        if not await connection.count(_in_schema(COPY_CHECKPOINT, self._live_schema)):
+        if not await connection.count(with_prefix(COPY_CHECKPOINT, self._prefix)):
             return False
-        await connection.execute(_in_schema(DELETE_QUARANTINE, self._live_schema), {"view": self._projection})
-        await connection.execute(_in_schema(COPY_QUARANTINE, self._live_schema))
+        await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
+        await connection.execute(with_prefix(COPY_QUARANTINE, self._prefix))
         await self._run_step(connection, "swap", attempt_id)
         failpoint(BEFORE_SWAP)
         return True
 
     async def _run_step(self, connection: Connection, step: str, attempt_id: str) -> None:
         tables = [table.full_name for table in self._tables]
-        bookkeeping = [f"{self._live_schema}.{name}" for name in REBUILD_TABLES]
-        view = self._schema.removeprefix(SCHEMA_PREFIX)
-        values = {"step": step, "view": view, "tables": tables, "bookkeeping": bookkeeping, "run": attempt_id}
-        await connection.execute(RUN_STEP, values)
+        values = {"step": step, "view": self._projection, "tables": tables, "run": attempt_id}
+        await connection.execute(RUN_STEP, values | {"bookkeeping": BOOKKEEPING_TABLES})
 
     @asynccontextmanager
     async def _open_database(self) -> AsyncIterator[Database]:
-        database = Database.open(
-            self._url, 1, "dockyard-rebuild", pool="rebuild", schema=self._framework_schema, rebuild_schema=self._schema
-        )
+        database = Database.open(self._url, 1, "dockyard-rebuild", pool="rebuild", rebuild_schema=self._schema)
         try:
             yield database
         finally:
             await database.close()
-
-
-def rebuild_prefix(framework_schema: str) -> str:
-    """Return the start of the names of a service's rebuild schemas. A projection's name follows, and never a digit."""
-    return f"{SCHEMA_PREFIX}{schema_number(framework_schema)}_" if framework_schema else SCHEMA_PREFIX
-
-
-@cache
-def _in_schema(statement: str, schema: str) -> TextClause:
-    return text(statement.format(schema=schema))

@@ -7,7 +7,6 @@ removed name is noticed. Field descriptions are published in docs/configuration.
 
 import json
 import os
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -26,7 +25,6 @@ SECRET_FILE_CHARACTERS_MAX = 65_536
 # With the default timeouts, a statement waits 4 seconds for a lock.
 LOCK_TIMEOUT_RATIO = 8 / 9
 DATABASE_URL_PATTERN = r"^postgres(ql|ql\+asyncpg)?://"
-SCHEMA_PATTERN = re.compile(r"^(?!pg_|rebuilding_|information_schema)([a-z][a-z0-9_]{0,62})?\Z")
 # Only public-key algorithms: with a symmetric one, the issuer's public key could be used to sign tokens.
 _ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
 _PEER_SECRET = r"[A-Za-z0-9_+/=-]{32,256}"
@@ -110,12 +108,6 @@ class DatabaseSettings(Settings):
         pattern=DATABASE_URL_PATTERN,
         repr=False,
         description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
-    )
-    database_schema: str = Field(
-        default="",
-        pattern=SCHEMA_PATTERN,
-        description="The PostgreSQL schema of the framework's tables, which a migration creates. If it is empty, they"
-        " are beside the service's own. See [PostgreSQL](postgresql.md#a-schema-for-the-frameworks-tables).",
     )
 
     @field_validator("database_url", "database_owner_url", "redis_url", check_fields=False)
@@ -522,7 +514,7 @@ def load_settings(cls: type[S], values: Mapping[str, Any] | None = None) -> S:
 
 
 def load_migration_settings(cls: type[ServiceSettings]) -> MigrationSettings:
-    """Read only a service's database URLs and schema from the environment, which is all that a migration needs.
+    """Read only a service's database URLs from the environment, which is all that a migration needs.
 
     Raises:
         InvalidSettingsError: If `database_url` is missing, or a URL is invalid.
@@ -530,7 +522,6 @@ def load_migration_settings(cls: type[ServiceSettings]) -> MigrationSettings:
 
     class PrefixedSettings(MigrationSettings):
         model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
-        database_schema: Annotated[str, cls.model_fields["database_schema"]]  # It may have a default of its own.
 
     return load_settings(PrefixedSettings)
 

@@ -3,12 +3,10 @@
 import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, TypeVar
 
 from sqlalchemy import (
     Exists,
-    FromClause,
     ScalarSelect,
     SQLColumnExpression,
     Text,
@@ -21,7 +19,6 @@ from sqlalchemy import (
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.db.table_names import in_schema
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import InDoubtError
 from dockyard.execution.barrier import Operation
@@ -51,9 +48,10 @@ RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
 SignalT = TypeVar("SignalT")
 
+# The alias tells it from an application's table of the same name.
 SAGAS = table(
     "sagas", column("saga_id", Text), column("status", Text), column("parked_reason", Text), schema="dockyard"
-)
+).alias("dockyard_sagas")
 SUFFIX_PATTERN = re.compile(r"(/[A-Za-z0-9_-]{1,40}){0,4}")
 
 
@@ -67,7 +65,6 @@ class RunningCoordinator:
         source: DistributedTransactionSource | None,
         participants: Sequence[str],
     ) -> None:
-        self.schema = context.database.schema
         self.runtime = CoordinatorRuntime(context, declared)
         self.outcomes = OutcomeService(self.runtime, source)
         self.admin = DistributedTransactionAdmin(self.runtime, source, participants)
@@ -209,21 +206,14 @@ class Coordinator:
 
         Use it to show the reason in the service's own queries: `select(Trip, sagas.parked_reason(Trip.id))`.
         """
-        sagas = self._get_table()
         # The ids of a transaction's sagas are its own id, and that id followed by "/", which sorts just before "0".
-        in_transaction = sagas.c.saga_id.between(transaction_id, transaction_id.concat("0"))
-        is_parked = sagas.c.status == literal_column("'parked'")  # A literal, so that the partial index applies.
-        return select(sagas.c.parked_reason).where(in_transaction, is_parked).limit(1).scalar_subquery()
+        in_transaction = SAGAS.c.saga_id.between(transaction_id, transaction_id.concat("0"))
+        is_parked = SAGAS.c.status == literal_column("'parked'")  # A literal, so that the partial index applies.
+        return select(SAGAS.c.parked_reason).where(in_transaction, is_parked).limit(1).scalar_subquery()
 
     def is_unfinished(self, saga_id: SQLColumnExpression[str] | str) -> Exists:
         """Return a SQL expression that is true while a saga is running, waiting, compensating or parked."""
-        sagas = self._get_table()
-        return exists().where(sagas.c.saga_id == saga_id, sagas.c.status != "ended")
-
-    def _get_table(self) -> FromClause:
-        with suppress(RuntimeError):  # An expression can also be built before the service runs.
-            return in_schema(SAGAS, self._running().schema)
-        return in_schema(SAGAS)
+        return exists().where(SAGAS.c.saga_id == saga_id, SAGAS.c.status != "ended")
 
     async def call(
         self,

@@ -36,8 +36,8 @@ from dockyard.telemetry.tracer_provider import create_tracer_provider, is_export
 
 S = TypeVar("S", bound=ServiceSettings)
 
-# The application may have tables with the same names as the framework's. A port of 0 is not served.
-DEFAULTS = {"database_schema": "dockyard", "http_port": 0, "admin_http_port": 0, "reuse_port": True}
+# A port of 0 is not served.
+DEFAULTS = {"http_port": 0, "admin_http_port": 0, "reuse_port": True}
 # The settings of the public port, which is the application's, and what configures each of them there.
 PUBLIC_PORT_SETTINGS = {
     "cors_origins": "add `CORSMiddleware` to the application",

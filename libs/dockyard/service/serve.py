@@ -166,7 +166,7 @@ async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
         raise InvalidSettingsError("to generate a migration, pass `metadata` and `migrations` to `Service`")
     settings = load_migration_settings(service.settings)
     url = settings.database_owner_url or settings.database_url
-    path = await create_revision(url, service.metadata, service.migrations, message, settings.database_schema)
+    path = await create_revision(url, service.metadata, service.migrations, message)
     sys.stdout.write(f"{path}\n")
 
 
@@ -189,13 +189,7 @@ async def migrate_service(service: ServiceDefinition[S], settings: DatabaseSetti
     from dockyard.db.schema import migrate, require_migrations  # noqa: PLC0415  (loads Alembic)
 
     require_migrations(service.name, service.migrations)
-    await migrate(
-        settings.database_url,
-        service.migrations,
-        owner_url=owner_url,
-        schema=settings.database_schema,
-        service=service.name,
-    )
+    await migrate(settings.database_url, service.migrations, owner_url=owner_url, service=service.name)
 
 
 def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:

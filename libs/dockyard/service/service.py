@@ -894,8 +894,7 @@ class Service(Generic[S]):
             app: The outermost application. Its routes, and those of its mounts, can then use access rules and
                 `rate_limit`. A `DockyardError` for which it has no handler becomes a problem details response.
             migrate: Create or upgrade the framework's tables first, as `python -m dockyard PACKAGE migrate` does.
-            **settings: Settings that replace the environment's, such as `database_url=engine.url`. The framework's
-                tables are in the schema `dockyard`, unless `database_schema` names another.
+            **settings: Settings that replace the environment's, such as `database_url=engine.url`.
 
         Raises:
             InvalidSettingsError: If a setting is missing, unknown or invalid.

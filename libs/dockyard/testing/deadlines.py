@@ -7,7 +7,6 @@ from typing import Any
 
 from dockyard.audit.runner import wait_until_settled
 from dockyard.db import postgres
-from dockyard.db.table_names import qualify
 from dockyard.errors import check_timedelta
 
 STOPS_MAX = 200
@@ -39,7 +38,7 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
     if duration < timedelta(0):
         raise ValueError(f"the duration must not be negative, but is {duration}")
     async with AsyncExitStack() as stack:
-        connections = [await _connect(stack, service, url) for service, url in database_urls.items()]
+        connections = [await _connect(stack, url) for url in database_urls.values()]
         await wait_until_settled(database_urls, settle_seconds)
         # A call may be polled every few seconds for days, so only the first polls get a stop of their own.
         first_polls = max(await _read_delays(connections, LAST_POLL), default=duration)
@@ -58,29 +57,29 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
     )
 
 
-async def end_attempts(service: str, url: str) -> None:
+async def end_attempts(url: str) -> None:
     """Let a killed service repeat its calls to outside systems at once, and not after their timeouts."""
     async with AsyncExitStack() as stack:
-        connection, schema = await _connect(stack, service, url)
-        await connection.execute(qualify(END_ATTEMPTS, schema))
+        connection = await _connect(stack, url)
+        await connection.execute(END_ATTEMPTS)
 
 
-async def _connect(stack: AsyncExitStack, service: str, url: str) -> tuple[Any, str]:
-    connection, schema = await postgres.connect_to_service(url, service)
+async def _connect(stack: AsyncExitStack, url: str) -> Any:
+    connection = await postgres.connect(url)
     stack.push_async_callback(connection.close)
-    return connection, schema
+    return connection
 
 
-async def _read_delays(connections: Sequence[tuple[Any, str]], query: str) -> list[timedelta]:
-    delays = [await connection.fetchval(qualify(query, schema)) for connection, schema in connections]
+async def _read_delays(connections: Sequence[Any], query: str) -> list[timedelta]:
+    delays = [await connection.fetchval(query) for connection in connections]
     return [max(delay, timedelta(0)) for delay in delays if delay is not None]
 
 
-async def _move(connections: Sequence[tuple[Any, str]], delay: timedelta) -> None:
+async def _move(connections: Sequence[Any], delay: timedelta) -> None:
     """Update all databases before any commits, so that what one deadline causes in another is not moved as well."""
     async with AsyncExitStack() as transactions:
-        for connection, schema in connections:
+        for connection in connections:
             await transactions.enter_async_context(connection.transaction())
             await connection.execute("SET LOCAL TimeZone = 'UTC'")  # Otherwise a day may have 23 or 25 hours.
             for statement in MOVES:
-                await connection.execute(qualify(statement, schema), delay)
+                await connection.execute(statement, delay)

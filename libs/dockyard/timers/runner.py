@@ -17,7 +17,6 @@ from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import bigint_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Row
-from dockyard.db.table_names import schema_number
 from dockyard.errors import (
     ROLLOUT_WAIT_SECONDS,
     DockyardError,
@@ -62,11 +61,10 @@ CLAIM_DUE = text(
     """
 ).bindparams(*text_arrays("commands"), *integer_arrays("limits"), *bigint_arrays("running"))
 # Keeps other replicas from running a handler that outlasts its claim. Unlike a row lock, it does not make a
-# cancellation wait for the handler. The lock's key is a 16-bit tag, 17495, followed by the id, which is
-# offset by the schema's number.
+# cancellation wait for the handler. The lock's key is a 16-bit tag, 17495, followed by the id.
 BEGIN_FIRING = text(
     """
-    SELECT pg_try_advisory_xact_lock((17495::bigint << 48) + (CAST(:schema_number AS bigint) << 32) + timer_id)
+    SELECT pg_try_advisory_xact_lock((17495::bigint << 48) + timer_id)
       FROM dockyard.durable_timers WHERE timer_id = :timer_id AND NOT parked
     """
 )
@@ -166,8 +164,7 @@ class TimerRunner:
 
     async def _run_handler(self, unit: UnitOfWork, timers: Sequence[Row]) -> list[None]:
         (timer,) = timers
-        values = {"timer_id": timer.timer_id, "schema_number": schema_number(unit.context.database.schema)}
-        if not await unit.connection.scalar(BEGIN_FIRING, values):
+        if not await unit.connection.scalar(BEGIN_FIRING, {"timer_id": timer.timer_id}):
             raise TimerSupersededError
         command = self._scheduler.commands[timer.command]
         request = command.request_codec.receive(timer.data)

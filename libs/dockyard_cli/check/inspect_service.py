@@ -15,17 +15,16 @@ from dockyard_cli.check.compatibility import CheckFinding
 from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
 from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
 from dockyard_cli.check.shapes import UnresolvedAnnotationError
-from dockyard_cli.local.run_migrations import describe_error, find_database_schema
+from dockyard_cli.local.run_migrations import describe_error
 from dockyard_cli.system import SystemFileError
 
 
-async def check_migrations(service: Service[Any], database_url: str, schema: str = "") -> list[CheckFinding]:
+async def check_migrations(service: Service[Any], database_url: str) -> list[CheckFinding]:
     """Return the problems of a service's migrations: whatever would stop its start, and each missing migration.
 
     Args:
         service: The imported service.
         database_url: The URL of an empty database, or "" to leave out the comparison with the models.
-        schema: The service's `DATABASE_SCHEMA`.
 
     Raises:
         Exception: Whatever a migration raises.
@@ -41,7 +40,7 @@ async def check_migrations(service: Service[Any], database_url: str, schema: str
     remedy = f'run `dockyard migrate new {service.name} "what changed"`, and review the new file'
     if service.migrations is None:
         remedy = f"pass `migrations` to `Service`, {remedy}"
-    differences = await find_schema_differences(database_url, service.metadata, service.migrations, schema)
+    differences = await find_schema_differences(database_url, service.metadata, service.migrations)
     return [
         CheckFinding(subject, f"a migration is missing for the models: {change}", remedy)
         for change in sorted(_describe_differences(differences))
@@ -79,8 +78,7 @@ def _inspect(task: InspectionTask) -> InspectionReport:
     except UnresolvedAnnotationError as error:
         sys.exit(str(error))
     try:
-        schema = find_database_schema(task.system, task.service)
-        problems = asyncio.run(check_migrations(service, task.database_url, schema))
+        problems = asyncio.run(check_migrations(service, task.database_url))
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         message = f"they cannot be applied to an empty database: {describe_error(error, task.system)}"
         problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]

@@ -33,7 +33,6 @@ class MigrationTask:
     urls: dict[str, DatabaseUrls]
     home: str
     instance: str
-    environ: Mapping[str, Mapping[str, str]]
 
 
 def get_urls(state: RecordedPlatformState, service: str) -> DatabaseUrls:
@@ -49,7 +48,6 @@ async def migrate_all(
     *,
     fork: bool = False,
     instance: PlatformHomeDirectory | None = None,
-    environ: Mapping[str, Mapping[str, str]] | None = None,
 ) -> None:
     """Run the pending schema migrations on each service database in `urls`.
 
@@ -61,12 +59,11 @@ async def migrate_all(
             databases are stored elsewhere.
         fork: True to fork the child from this process, instead of starting a new interpreter.
         instance: The instance in which to create or update the services' Redis users, which depend on their topics.
-        environ: Extra environment variables by service, which may set its `DATABASE_SCHEMA`.
 
     Raises:
         HostEnvironmentError: If a service cannot be imported or its database cannot be migrated.
     """
-    task = MigrationTask(system, dict(urls), str(home or ""), str(instance.path if instance else ""), environ or {})
+    task = MigrationTask(system, dict(urls), str(home or ""), str(instance.path if instance else ""))
     pipe = asyncio.subprocess.PIPE
     argv, inherited = [sys.executable, "-P", "-m", CHILD_MODULE], environ_without_token()
     hook = partial(run_module_and_exit, [CHILD_MODULE], inherited) if fork else None

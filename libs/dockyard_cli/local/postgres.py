@@ -25,7 +25,8 @@ from dockyard_cli.local.server_executables import read_version, search_directori
 from dockyard_cli.system import HOST
 
 MAJOR_VERSION_MIN = 14
-SUPERUSER = "dockyard"
+# Not `dockyard`, because a role searches the schema of its own name first.
+SUPERUSER = "dockyard_admin"
 INITDB_TIMEOUT_SECONDS = 60.0
 STOP_TIMEOUT_SECONDS = 20.0
 PID_FILE = "postmaster.pid"

@@ -2,10 +2,8 @@
 
 import asyncio
 import gc
-import os
 import sys
 import traceback
-from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
@@ -15,27 +13,16 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.migrate import MIGRATED_MARKER, MigrationTask
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.redis_users import grant_access
-from dockyard_cli.local.state import DatabaseUrls
+from dockyard_cli.local.state import DatabaseUrls, reset_command
 from dockyard_cli.system import System, SystemFileError
 
 GC_THRESHOLD = 1_000_000
 
 
-def find_database_schema(system: System, name: str, overrides: Mapping[str, str] | None = None) -> str:
-    """Import a service and return the `DATABASE_SCHEMA` with which a local instance would start it."""
-    spec = system.services[name]
-    settings = system.import_service(name).settings_class
-    environ = {**spec.environ, **os.environ, **(overrides or {})}
-    return environ.get(f"{spec.env_prefix}DATABASE_SCHEMA", str(settings.model_fields["database_schema"].default))
-
-
-async def migrate_or_exit(
-    system: System, name: str, urls: DatabaseUrls, home: str, overrides: Mapping[str, str] | None = None
-) -> bool:
+async def migrate_or_exit(system: System, name: str, urls: DatabaseUrls, home: str) -> bool:
     """Import a service and migrate its database, or exit with a one-line description of the failure.
 
-    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty. `overrides` are variables of the
-    service's environment.
+    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty.
     """
     try:
         directory = system.import_service(name).migrations
@@ -45,11 +32,10 @@ async def migrate_or_exit(
         sys.exit(f"{name} cannot be imported: {describe_error(error, system)}")
     try:
         require_migrations(name, directory)
-        schema = find_database_schema(system, name, overrides) or None
-        return await migrate(urls.service, directory, owner_url=urls.owner, schema=schema, service=name)
+        return await migrate(urls.service, directory, owner_url=urls.owner, service=name)
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         if home and isinstance(error, SchemaMismatchError):
-            sys.exit(f"{error}. To start again without data, delete {home}, or choose another directory with --home")
+            sys.exit(f"{error}. To start again without data, run {reset_command(home)}")
         sys.exit(f"the schema of {name} could not be migrated: {describe_error(error, system)}")
 
 
@@ -77,7 +63,7 @@ def _main() -> None:
     task = msgspec.json.decode(sys.stdin.buffer.read(), type=MigrationTask)
     # Coordinators go first: only they can resolve the prepared transactions that lock their participants' tables.
     for name in (name for group in task.system.callers_first() for name in group if name in task.urls):
-        if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home, task.environ.get(name))):
+        if asyncio.run(migrate_or_exit(task.system, name, task.urls[name], task.home)):
             print(MIGRATED_MARKER + name, flush=True)
         if task.instance:
             asyncio.run(grant_redis_access_or_exit(task.system, name, PlatformHomeDirectory(Path(task.instance))))

@@ -5,6 +5,7 @@ atomically, so readers never see a partial write.
 """
 
 import os
+import shlex
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,8 @@ from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System
 
-# Give a new field a default. Raise the format only if a field changes its meaning, and convert it in `_upgrade`.
-FORMAT_VERSION = 2
+# Give a new field a default. Raise the format if a field changes its meaning, or an initial migration changes.
+FORMAT_VERSION = 3
 
 # The ports of each node of a PostgreSQL cluster, by purpose.
 ClusterNodes = tuple[dict[str, int], ...]
@@ -128,7 +129,7 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
         HostEnvironmentError: If the file is unreadable, corrupt, or in a newer format.
     """
     try:
-        return _upgrade(_decode(home))
+        return _decode(home)
     except FileNotFoundError:
         return RecordedPlatformState()
     except PermissionError:
@@ -150,7 +151,7 @@ def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
 
 def _decode(home: PlatformHomeDirectory) -> RecordedPlatformState:
     fields = msgspec.json.decode(home.state.read_bytes(), type=dict[str, Any])
-    if (found := msgspec.convert(fields.get("format", 1), int)) > FORMAT_VERSION:
+    if (found := msgspec.convert(fields.get("format", FORMAT_VERSION), int)) > FORMAT_VERSION:
         raise HostEnvironmentError(
             f"{home.state} has format {found}, but this version of Dockyard reads formats up to {FORMAT_VERSION}: "
             f"use the newer version that wrote it, or choose another directory with --home"
@@ -162,12 +163,18 @@ def _decode(home: PlatformHomeDirectory) -> RecordedPlatformState:
         return msgspec.convert(fields | {"system": None}, RecordedPlatformState)
 
 
-def _upgrade(state: RecordedPlatformState) -> RecordedPlatformState:
-    """Convert a state of format 1, in which the fourth of a replica's five ports was that of an admin gRPC API."""
-    if state.format != 1:
-        return state
-    ports = {name: [*old[:3], *old[4:]] for name, old in state.persistent.replica_ports.items()}
-    return replace(state, format=FORMAT_VERSION, persistent=replace(state.persistent, replica_ports=ports))
+def check_format(home: PlatformHomeDirectory, state: RecordedPlatformState) -> None:
+    """Raise `HostEnvironmentError` if this version cannot start a platform on the data in a directory."""
+    if state.format != FORMAT_VERSION:
+        raise HostEnvironmentError(
+            f"data directory {home.path} is from an incompatible version of Dockyard: to start again without its data,"
+            f" run {reset_command(str(home.path))}"
+        )
+
+
+def reset_command(home: str) -> str:
+    """Return the command, in backticks, that stops a platform and deletes its data directory."""
+    return f"`dockyard down --home {shlex.quote(home)} && rm -r {shlex.quote(home)}`"
 
 
 def save(home: PlatformHomeDirectory, state: RecordedPlatformState) -> None:

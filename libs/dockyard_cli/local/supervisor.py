@@ -132,6 +132,7 @@ class Supervisor:
                 raise AlreadyRunningError
             self._state = state.load(self._home)
             terminate_orphans(self._home, self._state, self._clock)
+            state.check_format(self._home, self._state)
             try:
                 await self._run_until_stopped(on_ready)
             finally:
@@ -338,15 +339,7 @@ class Supervisor:
             urls |= await provision_databases(admin_url, [spec for spec in specs if spec.service in outside])
         if self._options.migrate and not self._options.development:
             home = None if self._options.postgres_url else self._home.path
-            await migrate_all(
-                self._system,
-                urls,
-                self._report,
-                home,
-                fork=self._should_fork(),
-                instance=self._home,
-                environ=self._environ,
-            )
+            await migrate_all(self._system, urls, self._report, home, fork=self._should_fork(), instance=self._home)
         return urls
 
     def _record_databases(self, urls: Mapping[str, DatabaseUrls]) -> None:

@@ -46,14 +46,14 @@ ORDERS_SQL = """
     SELECT placed.stream_id AS order_id,
            coalesce((SELECT CASE type WHEN 'OrderConfirmed' THEN 'confirmed' WHEN 'OrderRejected' THEN 'rejected'
                                       WHEN 'OrderCancelled' THEN 'cancelled' WHEN 'OrderShipped' THEN 'shipped' END
-                       FROM events AS last
+                       FROM dockyard.events AS last
                       WHERE last.stream_id = placed.stream_id
                         AND type IN ('OrderConfirmed', 'OrderRejected', 'OrderCancelled', 'OrderShipped')
                       ORDER BY version DESC LIMIT 1), 'pending'),
-           (SELECT max(version) FROM events AS every WHERE every.stream_id = placed.stream_id),
+           (SELECT max(version) FROM dockyard.events AS every WHERE every.stream_id = placed.stream_id),
            (data->'total'->>'minor_units')::bigint, data->'total'->>'currency', (data->'lines')::text,
            data->>'coordination', data->>'customer_id'
-      FROM events AS placed WHERE version = 1
+      FROM dockyard.events AS placed WHERE version = 1
 """
 READ_MODEL_SQL = """
     SELECT order_id, status, version, total_minor, currency, lines::text, coordination, customer_id FROM order_view
@@ -63,20 +63,21 @@ LISTINGS_SQL = "SELECT sku, name, price_minor, currency, revision FROM products"
 SAGAS_SQL = """
     SELECT saga_id, status, parked_reason,
            CASE status WHEN 'waiting' THEN extract(epoch FROM now() - wake_at)::float8 ELSE '-infinity' END
-      FROM sagas
+      FROM dockyard.sagas
 """
 PARKED_CANCELLATIONS_SQL = """
-    SELECT split_part(saga_id, '/', 1) AS order_id FROM sagas WHERE saga = 'cancellation' AND status = 'parked'
+    SELECT split_part(saga_id, '/', 1) AS order_id FROM dockyard.sagas WHERE saga = 'cancellation' AND status = 'parked'
 """
 CHOREOGRAPHIES_SQL = """
     SELECT transaction_id, status, parked_reason, extract(epoch FROM now() - deadline_at)::float8
-      FROM tracked_choreographies
+      FROM dockyard.tracked_choreographies
 """
 STOCK_SQL = "SELECT sku, on_hand, reserved, sold, received FROM products"
 DEDUCTIONS_SQL = "SELECT transaction_id, status, lines::text FROM deductions"
 PAYMENTS_SQL = """
     SELECT payment_id, transaction_id, account_id, amount_minor, currency, status,
-           (transaction_id, step) IN (SELECT transaction_id, step FROM external_calls WHERE parked) AS is_parked
+           (transaction_id, step) IN (
+               SELECT transaction_id, step FROM dockyard.external_calls WHERE parked) AS is_parked
       FROM payments
 """
 LEDGER_ENTRIES_SQL = """
@@ -108,7 +109,7 @@ PREPARED_TRANSACTIONS_SQL = """
 # Omits the actions that were rejected, and those that an earlier compensation blocked.
 STEPS_SQL = """
     WITH succeeded AS (
-        SELECT transaction_id, step, operation, mode FROM barrier
+        SELECT transaction_id, step, operation, mode FROM dockyard.barrier
          WHERE inserted_by = operation AND NOT convert_from(result, 'UTF8')::jsonb ? 'code'
     )
     SELECT transaction_id, step,

@@ -131,7 +131,7 @@ def test_rewriting_history_with_a_services_database_login(platform: LocalPlatfor
     for name, tables in (("order", {}), ("payment", {"postings": "amount_minor"})):
         environment = platform.environment(name)
         url = environment[f"DOCKYARD_{name.upper()}_DATABASE_URL"]
-        assert asyncio.run(find_successful_attacks(url, alembic_version="version_num", **tables)) == []
+        assert asyncio.run(find_successful_attacks(url, **tables)) == []
         assert [value for value in environment.values() if value.startswith("postgres")] == [url]
 
 

@@ -22,9 +22,9 @@ SERVICES_DIR = Path(__file__).parents[3] / "services"
 # A confirmed order for two lamps, with its deduction, charge, shipment and read model row.
 CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (
-        "INSERT INTO event_streams VALUES ('ord_1', 2, 'Order')",
+        "INSERT INTO dockyard.event_streams VALUES ('ord_1', 2, 'Order')",
         """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type) VALUES
+        INSERT INTO dockyard.events (stream_id, version, type, data, traceparent, recorded_at, stream_type) VALUES
         ('ord_1', 1, 'OrderPlaced', '{"lines": [{"sku": "lamp", "quantity": 2, "unit_price": null}],
                                       "total": {"minor_units": 9800, "currency": "EUR"},
                                       "coordination": "tcc", "customer_id": "ada"}', '', now(), 'Order'),
@@ -36,7 +36,7 @@ CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
         """,
         "INSERT INTO catalogue VALUES ('lamp', 'Lamp', 4900, 'EUR', 1)",
         """
-        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, outcome)
+        INSERT INTO dockyard.sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, outcome)
         VALUES ('ord_1', 'checkout', 1, 'ended', '{}', '', now(), now(), 'completed')
         """,
     ),
@@ -77,7 +77,11 @@ CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
 }
 
 VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
-    "pending order with a finished saga": ("order", "DELETE FROM events WHERE version = 2", "G1 abandoned ord_1"),
+    "pending order with a finished saga": (
+        "order",
+        "DELETE FROM dockyard.events WHERE version = 2",
+        "G1 abandoned ord_1",
+    ),
     "duplicate charge": (
         "psp",
         """
@@ -89,7 +93,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     "confirmed, charge refunded": ("psp", "UPDATE charges SET refunded_minor = 9800", "G3 not-paid-once ord_1"),
     "confirmed, wrong amount": (
         "order",
-        "UPDATE events SET data = jsonb_set(data, '{total,minor_units}', '1') WHERE version = 1",
+        "UPDATE dockyard.events SET data = jsonb_set(data, '{total,minor_units}', '1') WHERE version = 1",
         "G3 wrong-amount ord_1",
     ),
     "confirmed, stock restocked": (
@@ -104,7 +108,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     ),
     "rejected, nothing compensated": (
         "order",
-        "UPDATE events SET type = 'OrderRejected' WHERE version = 2",
+        "UPDATE dockyard.events SET type = 'OrderRejected' WHERE version = 2",
         "G4 charge-not-refunded ord_1",
     ),
     "confirmed, still authorised at the provider": (
@@ -135,7 +139,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     "choreography past its deadline": (
         "order",
         """
-        INSERT INTO tracked_choreographies
+        INSERT INTO dockyard.tracked_choreographies
                (transaction_id, kind, traceparent, status, started_at, last_progress_at, deadline_at)
         VALUES ('ord_1', 'choreographed', '', 'running', now(), now(), now() - interval '1 minute')
         """,
@@ -144,8 +148,9 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     "abandoned naive order with a charge": (
         "order",
         """
-        WITH deleted_sagas AS (DELETE FROM sagas), deleted_events AS (DELETE FROM events WHERE version = 2)
-        UPDATE events SET data = data || '{"coordination": "naive"}' WHERE version = 1
+        WITH deleted_sagas AS (DELETE FROM dockyard.sagas),
+             deleted_events AS (DELETE FROM dockyard.events WHERE version = 2)
+        UPDATE dockyard.events SET data = data || '{"coordination": "naive"}' WHERE version = 1
         """,
         "G4 charge-not-refunded ord_1",
     ),
@@ -183,7 +188,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     ),
     "order shipped without a dispatch": (
         "order",
-        "UPDATE events SET type = 'OrderShipped' WHERE version = 2",
+        "UPDATE dockyard.events SET type = 'OrderShipped' WHERE version = 2",
         "G8 shipped-without-dispatch ord_1",
     ),
     "price change not replicated": (
@@ -204,7 +209,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
     "running choreography of a finished order": (
         "order",
         """
-        INSERT INTO tracked_choreographies
+        INSERT INTO dockyard.tracked_choreographies
                (transaction_id, kind, traceparent, status, started_at, last_progress_at, deadline_at)
         VALUES ('ord_1', 'choreographed', '', 'running', now(), now(), now() + interval '1 minute')
         """,
@@ -259,7 +264,7 @@ async def test_violation_injected_with_sql_is_detected(
     }
     databases[service] = await make_database("audit", migrations[service], CLEAN_ORDER_SQL[service])
     # The role owns the table of immutable events, so it can give itself the privileges to corrupt them.
-    await execute(databases[service], "GRANT UPDATE, DELETE ON events TO CURRENT_USER", corruption)
+    await execute(databases[service], "GRANT UPDATE, DELETE ON dockyard.events TO CURRENT_USER", corruption)
     violations = [
         f"{violation.guarantee} {violation.rule} {violation.ids[0]}"
         for violation in (await scan(databases)).collect_violations()
@@ -274,10 +279,11 @@ async def test_a_parked_cancellation_is_a_warning_and_no_violation(
     await execute(
         databases["order"],
         """
-        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, parked_reason)
+        INSERT INTO dockyard.sagas
+               (saga_id, saga, version, status, input, traceparent, started_at, updated_at, parked_reason)
         VALUES ('ord_1/cancel/2', 'cancellation', 1, 'parked', '{}', '', now(), now(), 'the refund was refused')
         """,
-        "SELECT 1" if is_parked else "UPDATE sagas SET status = 'ended'",
+        "SELECT 1" if is_parked else "UPDATE dockyard.sagas SET status = 'ended'",
     )
     await execute(
         databases["shipping"], "UPDATE shipments SET status = 'cancelled'", "UPDATE capacity_days SET booked = 0"
@@ -289,7 +295,7 @@ async def test_a_parked_cancellation_is_a_warning_and_no_violation(
 
 async def test_dead_letters_and_forced_actions_are_reported_as_warnings(databases: dict[str, str]) -> None:
     insert_dead_letters = """
-        INSERT INTO deferred_messages (consumer_group, subject, event_id, stream, number, type, source, time,
+        INSERT INTO dockyard.deferred_messages (consumer_group, subject, event_id, stream, number, type, source, time,
                                       traceparent, data, error, parked)
         VALUES ('some-group', 'ord_1', 'evt_1', 'orders:order:1', 1, 'OrderConfirmed', '', '', '', '',
                 'ValueError: first', true),
@@ -303,7 +309,8 @@ async def test_dead_letters_and_forced_actions_are_reported_as_warnings(database
     await execute(
         databases["order"],
         """
-        INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, action_type, step,
+        INSERT INTO dockyard.operator_actions
+               (action_id, idempotency_key, fingerprint, transaction_id, action_type, step,
                                       operator, justification, evidence, outcome, rejected, at, forced)
         VALUES ('act_1', 'k1', '', 'ord_1', 'close', '', 'ada', 'ticket 1', 'none', 'done', false, now(), true),
                ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'ticket 1', 'a photo', 'done', false, now(), false)
@@ -360,7 +367,9 @@ async def test_steps_of_an_added_service_are_read_from_its_idempotency_records(
         name: await shared_database(SERVICES_DIR / name / "migrations", sql) for name, sql in CLEAN_ORDER_SQL.items()
     }
     urls["added"] = await make_database("audit", SERVICES_DIR / "shipping" / "migrations")
-    insert = "INSERT INTO barrier (transaction_id, step, fingerprint, operation, inserted_by, mode, result) VALUES "
+    insert = (
+        "INSERT INTO dockyard.barrier (transaction_id, step, fingerprint, operation, inserted_by, mode, result) VALUES "
+    )
     await execute(urls["added"], *(insert + str(("ord_1", "reserve", "", *record)) for record in records))
 
     steps = [(step.service, step.status) for chunk in await read_chunks(urls) for step in chunk.steps]
@@ -371,8 +380,9 @@ async def test_steps_of_an_added_service_are_read_from_its_idempotency_records(
 EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (
         """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
-        SELECT 'ord_1' || n, version, type, data, '', now(), stream_type FROM events, generate_series(10, 29) AS n
+        INSERT INTO dockyard.events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        SELECT 'ord_1' || n, version, type, data, '', now(), stream_type
+          FROM dockyard.events, generate_series(10, 29) AS n
         """,
         """
         INSERT INTO order_view
@@ -381,9 +391,9 @@ EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
           FROM order_view, generate_series(10, 29) AS n
         """,
         """
-        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, outcome)
+        INSERT INTO dockyard.sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, outcome)
         SELECT 'ord_1' || n, saga, version, status, input, '', now(), now(), outcome
-          FROM sagas, generate_series(10, 29) AS n
+          FROM dockyard.sagas, generate_series(10, 29) AS n
         """,
     ),
     "inventory": (
@@ -424,7 +434,7 @@ EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
     ),
 }
 ENDED_CHOREOGRAPHY_SQL = """
-    INSERT INTO tracked_choreographies
+    INSERT INTO dockyard.tracked_choreographies
            (transaction_id, kind, traceparent, status, outcome, started_at, last_progress_at, deadline_at)
     VALUES ('ord_115', 'choreographed', '', 'ended', 'completed', now(), now(), now())
 """

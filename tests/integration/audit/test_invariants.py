@@ -15,16 +15,17 @@ from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 INSERT_SAGA = """
-    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, status, parked_reason)
+    INSERT INTO dockyard.sagas
+           (saga_id, saga, version, input, traceparent, started_at, updated_at, status, parked_reason)
     VALUES ('trp_1', 'book-trip', 1, '{}', '', now(), now() - interval '%s', '%s', 'hotels is down')
 """
 INSERT_HOLD = """
-    INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+    INSERT INTO dockyard.holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
     VALUES ('trp_1', 'reserve-room', 'reserve-room', 'trips', 'reserve', '', '', now() - interval '%s')
 """
 INSERT_OFFSETS = """
-    INSERT INTO inbox (consumer_group, stream, number) VALUES ('trips-trips', 'trips:trips:0', 3);
-    INSERT INTO outbox_streams (stream, last_number, consumed_up_to) VALUES ('trips:trips:0', 5, %d)
+    INSERT INTO dockyard.inbox (consumer_group, stream, number) VALUES ('trips-trips', 'trips:trips:0', 3);
+    INSERT INTO dockyard.outbox_streams (stream, last_number, consumed_up_to) VALUES ('trips:trips:0', 5, %d)
 """
 
 
@@ -60,7 +61,7 @@ async def test_invariant_compares_the_databases_of_two_services(urls: dict[str, 
 async def test_invariant_cannot_write(urls: dict[str, str]) -> None:
     @invariant
     async def repairs(db: Databases) -> AsyncIterator[Violation]:
-        await db["trips"].execute(text("DELETE FROM sagas"))
+        await db["trips"].execute(text("DELETE FROM dockyard.sagas"))
         yield Violation("trp_1", "deleted")
 
     with pytest.raises(UnavailableError, match=r"invariant repairs failed.*read-only"):
@@ -124,14 +125,15 @@ async def test_system_settles_when_messages_projections_and_prepared_transaction
 ) -> None:
     await execute(
         urls["trips"],
-        "INSERT INTO outbox_streams (stream, last_number) VALUES ('trips:trips:0', 3)",
-        "INSERT INTO projections (name, sequence) VALUES ('trip_view', 0)",
+        "INSERT INTO dockyard.outbox_streams (stream, last_number) VALUES ('trips:trips:0', 3)",
+        "INSERT INTO dockyard.projections (name, sequence) VALUES ('trip_view', 0)",
         """
-        INSERT INTO events (stream_type, stream_id, version, type, schema_version, data, traceparent, recorded_at)
+        INSERT INTO dockyard.events
+               (stream_type, stream_id, version, type, schema_version, data, traceparent, recorded_at)
         VALUES ('Trip', 'trp_1', 1, 'TripRequested', 1, '{}', '', now())
         """,
     )
-    await execute(urls["hotels"], "INSERT INTO inbox VALUES ('hotels-trips', 'trips:trips:0', 1)")
+    await execute(urls["hotels"], "INSERT INTO dockyard.inbox VALUES ('hotels-trips', 'trips:trips:0', 1)")
     await execute(urls["hotels"], "BEGIN", "PREPARE TRANSACTION 'audit-test'")
     try:
         with pytest.raises(TimeoutError) as raised:
@@ -141,8 +143,8 @@ async def test_system_settles_when_messages_projections_and_prepared_transaction
     assert str(raised.value).endswith(
         "prepared transactions in hotels: 1, messages in hotels: 2, lagging projections in trips: 1"
     )
-    await execute(urls["trips"], "UPDATE projections SET sequence = 1")
-    await execute(urls["hotels"], "UPDATE inbox SET number = 3")
+    await execute(urls["trips"], "UPDATE dockyard.projections SET sequence = 1")
+    await execute(urls["hotels"], "UPDATE dockyard.inbox SET number = 3")
     await wait_until_settled(urls, timeout_seconds=0)
 
 
@@ -167,7 +169,7 @@ async def test_progress_is_reported_only_when_it_changes() -> None:
 async def test_waiting_saga_and_its_hold_are_settled_until_it_should_wake_up(
     urls: dict[str, str], overdue: str, in_flight: dict[str, int], violations: list[str]
 ) -> None:
-    set_deadline = f"UPDATE sagas SET wake_at = now() - interval '{overdue}'"  # noqa: S608
+    set_deadline = f"UPDATE dockyard.sagas SET wake_at = now() - interval '{overdue}'"  # noqa: S608
     await execute(urls["trips"], INSERT_SAGA % ("30 days", "waiting"), set_deadline)
     await execute(urls["hotels"], INSERT_HOLD % "-4 days")
 

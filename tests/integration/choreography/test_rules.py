@@ -196,7 +196,7 @@ async def test_a_rejected_compensation_fails_its_event_and_can_be_retried(hotels
 
 
 async def test_an_event_older_than_the_retention_period_is_ignored(hotels: Hotels) -> None:
-    await hotels.scalar("INSERT INTO barrier_purge_watermark VALUES ('trip_0', 'trip_2') RETURNING after")
+    await hotels.scalar("INSERT INTO dockyard.barrier_purge_watermark VALUES ('trip_0', 'trip_2') RETURNING after")
     await hotels.deliver(("trip_1", TripRequested()), ("trip_1", TripRequested()))
     await hotels.deliver(("trip_1", TripAborted()))
     assert (hotels.effects, await hotels.outcomes()) == ([], [])
@@ -204,8 +204,8 @@ async def test_an_event_older_than_the_retention_period_is_ignored(hotels: Hotel
 
 async def test_the_outcome_continues_the_trace_and_the_record_names_the_coordinator(hotels: Hotels) -> None:
     await hotels.deliver(("a", TripRequested()), traceparent=f"00-{'a' * 32}-{'1' * 16}-01")
-    assert parse_trace_id(await hotels.scalar("SELECT traceparent FROM outbox")) == "a" * 32
-    assert await hotels.scalar("SELECT coordinator FROM barrier") == "trips"
+    assert parse_trace_id(await hotels.scalar("SELECT traceparent FROM dockyard.outbox")) == "a" * 32
+    assert await hotels.scalar("SELECT coordinator FROM dockyard.barrier") == "trips"
 
 
 async def test_a_rule_accepts_its_trigger_only_from_its_publisher(settings: ServiceSettings) -> None:

@@ -105,7 +105,7 @@ async def test_a_wait_outlasts_the_timeout_and_is_settled(trips: RunningService)
     assert (await trips.admin_http.get("/v1/transactions?state=waiting")).json()["transactions"][0]["kind"] == "stay"
     await deliver(service, ROOMS, (stay_id, RoomReserved()))
     await advance(trips, HOUR)
-    assert (await state(trips, stay_id), await abort_codes(), await trips.rows("TABLE durable_timers")) == (
+    assert (await state(trips, stay_id), await abort_codes(), await trips.rows("TABLE dockyard.durable_timers")) == (
         "completed",
         [],
         [],
@@ -142,13 +142,13 @@ async def test_participants_must_keep_the_records_of_a_wait(trips: RunningServic
     assert (await coordinator.list_ended([stay_id]), await coordinator.list_retained("a", "z")) == ([], [stay_id])
     await deliver(service, ROOMS, (stay_id, RoomReserved()))
     assert await coordinator.list_ended([stay_id]) == [], "the participants' records may be as old as the wait"
-    await trips.rows("UPDATE tracked_choreographies SET last_progress_at = now() - interval '91 days'")
+    await trips.rows("UPDATE dockyard.tracked_choreographies SET last_progress_at = now() - interval '91 days'")
     assert await coordinator.list_ended([stay_id]) == [stay_id]
 
 
 async def test_a_stale_timer_aborts_nothing(trips: RunningService) -> None:
     stay_id = await start_waiting()
-    await trips.rows("UPDATE durable_timers SET due_at = now()")
+    await trips.rows("UPDATE dockyard.durable_timers SET due_at = now()")
     assert await trips.context.get(TimerRunner).fire_due() == 1
     assert (await state(trips, stay_id), await abort_codes()) == ("waiting", [])
     await advance(trips, 2 * HOUR)

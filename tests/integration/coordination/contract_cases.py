@@ -114,7 +114,7 @@ def duplicate_submission(harness: CoordinationHarness, coordination: str) -> Non
         customer.join()
     order = harness.place_and_wait(request)
     placed = harness.rows(
-        "order", "SELECT count(*) FROM events WHERE version = 1 AND stream_id = $1", order["order_id"]
+        "order", "SELECT count(*) FROM dockyard.events WHERE version = 1 AND stream_id = $1", order["order_id"]
     )
     expect(placed == [(1,)], f"expected one order for the idempotency key, found {placed}")
     expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
@@ -288,7 +288,8 @@ def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service
         harness.wait_for_log("order", order_id, "naive checkout abandoned")
     else:
         retried_query = (
-            "SELECT count(*) FROM saga_log WHERE saga_id = $1 AND entry->>'type' = 'StepFailed' HAVING count(*) >= 2"
+            "SELECT count(*) FROM dockyard.saga_log WHERE saga_id = $1 AND entry->>'type' = 'StepFailed'"
+            " HAVING count(*) >= 2"
         )
         harness.wait_for_rows("order", retried_query, order_id)
 
@@ -323,7 +324,7 @@ def hold_expires(harness: CoordinationHarness, coordination: str) -> None:
         request = harness.make_request(coordination)
         with harness.paused("psp"):
             order_id = harness.place(request)
-            released = "SELECT FROM barrier WHERE transaction_id = $1 AND operation = 'undo'"
+            released = "SELECT FROM dockyard.barrier WHERE transaction_id = $1 AND operation = 'undo'"
             harness.wait_for_rows("inventory", released, order_id)
         order = harness.place_and_wait(request)
         harness.check(coordination, order_id)

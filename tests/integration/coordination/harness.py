@@ -36,10 +36,10 @@ SETTLE_TIMEOUT_SECONDS = 60.0
 ORDER_TOPICS = (ORDERS, CHECKOUTS)
 # Unpublished outbox events and deferred messages. Subjects blocked by a dead letter are excluded: they never progress.
 PENDING_MESSAGES_QUERY = """
-    SELECT event_id FROM outbox WHERE number IS NULL
+    SELECT event_id FROM dockyard.outbox WHERE number IS NULL
      UNION ALL
-    SELECT event_id FROM deferred_messages WHERE (consumer_group, subject) NOT IN (
-        SELECT consumer_group, subject FROM deferred_messages WHERE parked)
+    SELECT event_id FROM dockyard.deferred_messages WHERE (consumer_group, subject) NOT IN (
+        SELECT consumer_group, subject FROM dockyard.deferred_messages WHERE parked)
 """
 
 
@@ -360,7 +360,7 @@ class CoordinationHarness:
             "tracked_choreographies WHERE transaction_id" if coordination == "choreographed" else "sagas WHERE saga_id"
         )
         if coordination != NAIVE:
-            statuses = {row[0] for row in self.rows("order", f"SELECT status FROM {table} = $1", order_id)}  # noqa: S608
+            statuses = {row[0] for row in self.rows("order", f"SELECT status FROM dockyard.{table} = $1", order_id)}  # noqa: S608
             expect(
                 statuses <= {"ended", "parked"} and bool(statuses), f"the checkout of {order_id} has status {statuses}"
             )
@@ -382,11 +382,11 @@ class CoordinationHarness:
     def order_records(self, order_id: str) -> dict[str, Any]:
         """Return the order's rows from the services' databases, without ids and timestamps that differ between runs."""
         queries = {
-            "events": ("order", "SELECT type FROM events WHERE stream_id = $1 ORDER BY version"),
-            "saga": ("order", "SELECT status, outcome, parked_reason FROM sagas WHERE saga_id = $1"),
+            "events": ("order", "SELECT type FROM dockyard.events WHERE stream_id = $1 ORDER BY version"),
+            "saga": ("order", "SELECT status, outcome, parked_reason FROM dockyard.sagas WHERE saga_id = $1"),
             "choreography": (
                 "order",
-                "SELECT status, parked_reason FROM tracked_choreographies WHERE transaction_id = $1",
+                "SELECT status, parked_reason FROM dockyard.tracked_choreographies WHERE transaction_id = $1",
             ),
             "stock": ("inventory", "SELECT status, lines::text FROM deductions WHERE transaction_id = $1"),
             "payment": ("payment", "SELECT status, amount_minor FROM payments WHERE transaction_id = $1"),
@@ -514,7 +514,7 @@ class CoordinationHarness:
             for row in self.rows(service, PENDING_MESSAGES_QUERY)
         ]
         for source in MESSAGING_SERVICES:
-            last_published = dict(self.rows(source, "SELECT stream, last_number FROM outbox_streams"))
+            last_published = dict(self.rows(source, "SELECT stream, last_number FROM dockyard.outbox_streams"))
             for stream, groups in published_streams(source, TOPICS).items():
                 last_number = last_published.get(stream, 0)
                 late = [group for group in groups if offsets[group, stream] < last_number]

@@ -48,7 +48,7 @@ def test_choreography_that_times_out_before_payment_reports_no_refund(harness: C
     with harness.paused("inventory"):
         order_id = harness.place(harness.make_request("choreographed"))
         harness.rows("order", EXPIRE_DEADLINES, [order_id])
-        passed_on = "SELECT FROM choreography_events WHERE transaction_id = $1 AND event = 'PaymentRefunded'"
+        passed_on = "SELECT FROM dockyard.choreography_events WHERE transaction_id = $1 AND event = 'PaymentRefunded'"
         harness.wait_for_rows("order", passed_on, order_id)
     harness.wait_for_status(order_id, "rejected")
 

@@ -136,7 +136,7 @@ class Market:
         return [violation.message for violation in report.violations]
 
     async def parked_reason(self) -> str:
-        [(reason,)] = await self.market.rows("SELECT parked_reason FROM sagas WHERE status = 'parked'")
+        [(reason,)] = await self.market.rows("SELECT parked_reason FROM dockyard.sagas WHERE status = 'parked'")
         return str(reason)
 
     async def act(self, action: str, saga_id: str, **fields: object) -> Any:
@@ -213,7 +213,7 @@ async def test_audit_finds_a_shared_effect_and_an_item_that_was_not_undone(
         order_id = await market.run(order, "", Order((10,)))
         await market.run(order, f"{order_id}/more", Order((10,)))
         await market.run(cancel, f"{order_id}/cancel")
-        await market.bank.rows(f"DELETE FROM barrier WHERE {lost_record}")  # noqa: S608
+        await market.bank.rows(f"DELETE FROM dockyard.barrier WHERE {lost_record}")  # noqa: S608
 
         claim = "the sagas have done pay 4 times and undone it 2 times"
         assert await market.violations() == [f"{claim}, but bank has recorded {recorded}"]
@@ -248,7 +248,7 @@ async def test_undo_does_not_finish_while_the_other_saga_may_start_items(start: 
         assert "may still run pay" in await market.parked_reason()
 
         await market.act("signal", order_id, signal={"amount": 0})
-        await until(lambda: market.market.rows("SELECT FROM sagas WHERE outcome = 'completed'"))
+        await until(lambda: market.market.rows("SELECT FROM dockyard.sagas WHERE outcome = 'completed'"))
         await market.act("retry", cancel_id)
         assert (await market.sagas.wait(cancel_id, WAIT_TIMEOUT_SECONDS)).state == "completed"
         assert await market.paid() == {}
@@ -262,7 +262,7 @@ async def test_undo_finds_the_steps_of_a_removed_version_or_parks(
     async with start(old) as market:
         order_id = await market.run(old, "", Order((10,)))
         if is_purged:
-            await market.market.rows("WITH log AS (DELETE FROM saga_log) DELETE FROM sagas")
+            await market.market.rows("WITH log AS (DELETE FROM dockyard.saga_log) DELETE FROM dockyard.sagas")
     cancel, state = declare_undo(), "parked" if has_items and is_purged else "completed"
     async with start(declare_order(has_items=False), cancel) as market:
         await market.run(cancel, f"{order_id}/cancel", state=state)

@@ -44,7 +44,7 @@ PATHS: dict[str, tuple[str, str, Outcome]] = {
     "webhook twice": ("tok_3ds:twice", "confirm", PAID),
     "webhooks out of order": ("tok_3ds:reordered", "confirm", PAID),
 }
-AGE_SAGAS = "UPDATE sagas SET started_at = started_at - interval '10 minutes' WHERE saga_id = ANY($1)"
+AGE_SAGAS = "UPDATE dockyard.sagas SET started_at = started_at - interval '10 minutes' WHERE saga_id = ANY($1)"
 # More than the 51 stalled sagas that close the shop.
 WAITING_ORDERS = 60
 
@@ -71,7 +71,7 @@ def place_waiting(harness: CoordinationHarness, mode: str, card: str = "tok_3ds:
 
 
 def count_refreshes(harness: CoordinationHarness) -> int:
-    return len(harness.rows("payment", "SELECT FROM barrier WHERE step = 'refresh-payment'"))
+    return len(harness.rows("payment", "SELECT FROM dockyard.barrier WHERE step = 'refresh-payment'"))
 
 
 @pytest.mark.parametrize("name", PATHS)

@@ -33,7 +33,9 @@ class Facts(NamedTuple):
 def find_untruths(timeline: Mapping[str, Any], coordination: str, rows: Query) -> list[str]:
     """Describe each difference between the admin API's timeline of a finished order and the tables."""
     order_id = timeline["transaction_id"]
-    is_confirmed = bool(rows("order", "SELECT FROM events WHERE stream_id = $1 AND type = 'OrderConfirmed'", order_id))
+    is_confirmed = bool(
+        rows("order", "SELECT FROM dockyard.events WHERE stream_id = $1 AND type = 'OrderConfirmed'", order_id)
+    )
     untruths = [*_compare_charge(timeline, rows)]
     for service, facts in _read_facts(order_id, rows).items():
         expected = _expected_effects(LABELS[service], facts, coordination, is_confirmed=is_confirmed)

@@ -16,8 +16,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 THREE_DAYS = timedelta(days=3)
 ADVANCE = (
-    text("UPDATE saga_waits SET deadline = deadline - CAST(:delta AS interval)"),
-    text("UPDATE sagas SET wake_at = wake_at - CAST(:delta AS interval)"),
+    text("UPDATE dockyard.saga_waits SET deadline = deadline - CAST(:delta AS interval)"),
+    text("UPDATE dockyard.sagas SET wake_at = wake_at - CAST(:delta AS interval)"),
 )
 
 
@@ -104,7 +104,9 @@ class Loans:
             return list(await session.scalars(text(sql), params))
 
     async def log(self, loan_id: str) -> list[str]:
-        return await self.query("SELECT entry->>'type' FROM saga_log WHERE saga_id = :id ORDER BY seq", id=loan_id)
+        return await self.query(
+            "SELECT entry->>'type' FROM dockyard.saga_log WHERE saga_id = :id ORDER BY seq", id=loan_id
+        )
 
     async def race(self, *calls: Any) -> list[Any]:
         async with asyncio.TaskGroup() as group:

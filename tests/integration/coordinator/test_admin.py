@@ -96,15 +96,15 @@ async def test_saga_of_an_undeclared_version_or_with_an_unreadable_log_is_unavai
     trips: Trips, hotels: FakeParticipant
 ) -> None:
     trip_id = await trips.park_compensating(hotels)
-    await trips.query("UPDATE sagas SET version = 2")
+    await trips.query("UPDATE dockyard.sagas SET version = 2")
 
     (listed,) = (await trips.get())["transactions"]
     assert (listed["transaction_id"], listed["status"], listed["version"]) == (trip_id, "parked", 2)
     assert listed["waits_for"] == "a replica that declares version 2 of book-trip with its original steps"
     assert await trips.act("retry", trip_id) == "history-unreadable"
 
-    await trips.query("UPDATE sagas SET version = 1")
-    await trips.query("UPDATE saga_log SET entry = '{}'")
+    await trips.query("UPDATE dockyard.sagas SET version = 1")
+    await trips.query("UPDATE dockyard.saga_log SET entry = '{}'")
     assert (await trips.get())["transactions"] == []
     assert await trips.act("retry", trip_id) == "history-unreadable"
 
@@ -246,7 +246,7 @@ async def test_forced_close_sends_no_command_but_runs_the_local_compensations(
     assert (await trips.wait(trip_id)).state == "forced"
     assert await trips.effects(trip_id) == ["award", "revoke 20", "fail force-closed"]
     assert hotels.effects[trip_id] == {"reserve-room": True}
-    assert await trips.query("SELECT input FROM sagas") == [{"nights": 2}]
+    assert await trips.query("SELECT input FROM dockyard.sagas") == [{"nights": 2}]
 
 
 async def test_close_runs_the_remaining_local_step_or_is_rejected(trips: Trips, hotels: FakeParticipant) -> None:

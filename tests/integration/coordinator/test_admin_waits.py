@@ -77,7 +77,7 @@ async def test_waiting_sagas_are_listed_apart_with_their_real_deadline(
 
     lists = [await operator.list_ids(state) for state in ("", "waiting", "unfinished", "all")]
     assert lists == [[parked], [waiting], [waiting, parked], [waiting, parked]]
-    (deadline,) = await loans.query("SELECT wake_at FROM sagas WHERE status = 'waiting'")
+    (deadline,) = await loans.query("SELECT wake_at FROM dockyard.sagas WHERE status = 'waiting'")
     summary, timeline = (await operator.get(f"/{waiting}"))["transaction"], await operator.get(f"/{waiting}/timeline")
     wait = f"the signal for approval until {deadline.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
     assert (summary["waits_for"], timeline["waits_for"]) == (wait, wait)

@@ -115,7 +115,7 @@ async def test_saga_with_a_pivot_in_another_system_is_abortable_until_it_is_sent
 ) -> None:
     reserving, paying = hotels.pause("do reserve-room"), trips.pause("pay")
     early = await trips.start(trips.prepaid)
-    await trips.query("UPDATE sagas SET decision = 'abort', abort_code = 'unannounced'")
+    await trips.query("UPDATE dockyard.sagas SET decision = 'abort', abort_code = 'unannounced'")
     reserving.set()
     assert (await trips.wait(early)).state == "compensated"
     assert "pay" not in trips.reached
@@ -214,7 +214,7 @@ async def test_owner_learns_of_an_abort_on_another_replica(
 
     assert await other.abort(trip_id)
 
-    await until(lambda: owner.query("SELECT 1 FROM saga_log WHERE entry->>'type' = 'CancelRequested'"))
+    await until(lambda: owner.query("SELECT 1 FROM dockyard.saga_log WHERE entry->>'type' = 'CancelRequested'"))
     reserving.set()
     assert (await owner.wait(trip_id)).state == "compensated"
 

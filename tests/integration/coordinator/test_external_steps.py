@@ -41,7 +41,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 Run = SagaRun[TripRequest]
 REFUSED = RejectedError("the trip is too long", code="too-long")
 PENDING = PendingError("the airline decides later", timeout=timedelta(days=3), reference="7")
-EXPIRE_KEYS = "UPDATE external_calls SET first_attempted_at = first_attempted_at - interval '2 days'"
+EXPIRE_KEYS = "UPDATE dockyard.external_calls SET first_attempted_at = first_attempted_at - interval '2 days'"
 OPERATOR = {"justification": "ticket 7", "evidence": "the airline's records"}
 
 
@@ -136,11 +136,11 @@ class Agency(Trips):
     async def until_ended(self, saga_id: str) -> str:
         """Wait for a saga's end, although it may wait or be parked first, and return its outcome."""
         url = self.service.settings.database_url
-        await until(lambda: rows(url, "SELECT FROM sagas WHERE saga_id = $1 AND status = 'ended'", saga_id))
+        await until(lambda: rows(url, "SELECT FROM dockyard.sagas WHERE saga_id = $1 AND status = 'ended'", saga_id))
         return (await self.wait(saga_id)).state
 
     async def until_dead_letter(self) -> dict[str, Any]:
-        await until(lambda: self.query("SELECT 1 FROM external_calls WHERE parked"))
+        await until(lambda: self.query("SELECT 1 FROM dockyard.external_calls WHERE parked"))
         (letter,) = (await self.admin.get("/v1/messages", params={"state": "dead-lettered"})).json()["messages"]
         return dict(letter)
 
@@ -152,7 +152,7 @@ def airline() -> Airline:
 
 async def without_backoff(settings: ServiceSettings) -> ServiceSettings:
     """End the backoff of the failed calls, and return settings with which calls are repeated and parked at once."""
-    await rows(settings.database_url, "UPDATE external_calls SET leased_until = now()")
+    await rows(settings.database_url, "UPDATE dockyard.external_calls SET leased_until = now()")
     fast = {"recovery_min_age_seconds": 0.01, "recovery_interval_seconds": 0.01, "call_park_after_seconds": 0}
     return settings.model_copy(update=fast)
 
@@ -195,7 +195,7 @@ async def test_calls_that_time_out_and_land_late_are_compensated(airline: Airlin
     may_issue = airline.pause("request")
     async with Agency(airline, timeout_seconds=0.01).running(settings) as agency:
         trip_id = await agency.start()
-        await until(lambda: agency.query("SELECT 1 FROM sagas WHERE status = 'compensating'"))
+        await until(lambda: agency.query("SELECT 1 FROM dockyard.sagas WHERE status = 'compensating'"))
         airline.tickets[airline.calls[0][0].idempotency_key] = Ticket(7)
         may_issue.set()
 
@@ -266,7 +266,7 @@ async def test_another_replica_repeats_the_call_from_the_only_copy_of_the_input(
     airline.errors["response"] = BROKEN
     async with Agency(airline).running(settings) as first:
         trip_id = await first.run("parked")
-        assert await first.query("SELECT argument FROM external_calls") == [b"", b""]
+        assert await first.query("SELECT argument FROM dockyard.external_calls") == [b"", b""]
     airline.errors.clear()
 
     async with Agency(airline).running(await without_backoff(settings)) as second:
@@ -297,7 +297,7 @@ async def test_call_without_a_compensation_ends_with_its_saga(airline: Airline, 
     airline.calls.clear()
 
     async with Agency(airline, compensate=False).running(await without_backoff(settings)) as agency:
-        await until(lambda: agency.query("SELECT 1 WHERE NOT EXISTS (SELECT FROM external_calls)"))
+        await until(lambda: agency.query("SELECT 1 WHERE NOT EXISTS (SELECT FROM dockyard.external_calls)"))
     assert airline.calls == [], "the passport has been erased"
 
 
@@ -326,7 +326,9 @@ async def test_call_that_outlives_its_saga_goes_with_its_version(airline: Airlin
         service = Service("trips")
         service.coordinator(saga)
         async with service.running(settings, background_tasks=False):
-            return [action for (action,) in await rows(settings.database_url, "SELECT action FROM external_calls")]
+            return [
+                action for (action,) in await rows(settings.database_url, "SELECT action FROM dockyard.external_calls")
+            ]
 
     assert await start_release(agency.newer) == ["fly-v2-buy", "fly-v2-buy"]
     assert await start_release(agency.booking) == ["fly-v2-buy"], "a rollback keeps the call of an unfinished saga"
@@ -353,8 +355,8 @@ async def test_purge_keeps_the_result_that_an_old_saga_may_have_to_compensate(ag
     may_review = agency.pause("review")
     await agency.start(saga_id=unfinished)
     await agency.until_reached("review", 2)
-    await agency.query("UPDATE barrier SET created_at = 'epoch'")
-    await agency.query("UPDATE sagas SET updated_at = 'epoch' WHERE status = 'ended'")
+    await agency.query("UPDATE dockyard.barrier SET created_at = 'epoch'")
+    await agency.query("UPDATE dockyard.sagas SET updated_at = 'epoch' WHERE status = 'ended'")
 
     assert await agency.service.context.get(start_transaction_purge).run_once() == 1
     agency.errors["review"] = REFUSED

@@ -88,8 +88,8 @@ async def test_on_abort_that_fails_or_hangs_does_not_withhold_the_outcomes_of_ot
 @pytest.mark.parametrize(
     "change",
     [
-        """UPDATE sagas SET input = '{"nights": "two"}'""",
-        """UPDATE saga_log SET entry = entry || '{"result": {}}' WHERE entry->>'step' = 'award'""",
+        """UPDATE dockyard.sagas SET input = '{"nights": "two"}'""",
+        """UPDATE dockyard.saga_log SET entry = entry || '{"result": {}}' WHERE entry->>'step' = 'award'""",
     ],
     ids=["input", "result"],
 )
@@ -99,7 +99,7 @@ async def test_saga_that_a_replica_cannot_decode_is_left_to_others_for_a_while(
     trip_id = await trips.park_at(trips, "confirm")
     await trips.query(change)
     executor = trips.sagas._running().runtime.executor
-    takeovers = "SELECT 1 FROM saga_log WHERE entry->>'type' = 'TakenOver'"
+    takeovers = "SELECT 1 FROM dockyard.saga_log WHERE entry->>'type' = 'TakenOver'"
 
     assert await trips.act("retry", trip_id) == "resumed"  # This also takes the saga over, if the replica can.
 
@@ -107,7 +107,7 @@ async def test_saga_that_a_replica_cannot_decode_is_left_to_others_for_a_while(
     assert await trips.query(takeovers) == []
     (listed,) = (await trips.get())["transactions"]
     assert "this replica cannot decode its input or a result: " in listed["waits_for"]
-    await trips.query("UPDATE saga_log SET at = at - interval '1 hour'")
+    await trips.query("UPDATE dockyard.saga_log SET at = at - interval '1 hour'")
     await until(lambda: trips.query(takeovers))
 
 

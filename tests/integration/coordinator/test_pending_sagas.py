@@ -72,15 +72,17 @@ class System:
 
     async def advance(self, duration: timedelta) -> None:
         await self.visas.rows(ADVANCE, duration)
-        await self.trips.rows("UPDATE saga_waits SET deadline = deadline - $1::interval", duration)
-        await self.trips.rows("UPDATE sagas SET wake_at = wake_at - $1::interval", duration)
+        await self.trips.rows("UPDATE dockyard.saga_waits SET deadline = deadline - $1::interval", duration)
+        await self.trips.rows("UPDATE dockyard.sagas SET wake_at = wake_at - $1::interval", duration)
 
     async def finish(self) -> list[str]:
         """Wait until both services have nothing left to do, and return the saga's events."""
 
         async def is_finished() -> bool:
-            unfinished = await self.trips.rows("SELECT FROM sagas WHERE status <> 'ended'")
-            leftovers = await self.visas.rows("SELECT FROM external_calls UNION ALL SELECT FROM coordinator_wakes")
+            unfinished = await self.trips.rows("SELECT FROM dockyard.sagas WHERE status <> 'ended'")
+            leftovers = await self.visas.rows(
+                "SELECT FROM dockyard.external_calls UNION ALL SELECT FROM dockyard.coordinator_wakes"
+            )
             return not unfinished and not leftovers
 
         await until(is_finished)
@@ -147,7 +149,7 @@ async def test_a_coordinator_wakes_for_its_own_action(make_database: DatabaseFac
 async def test_a_decision_that_only_the_timeout_finds_completes_the_saga(system: System) -> None:
     trip_id = await system.start()
     system.consulate.statuses[trip_id] = "issued"
-    await system.visas.rows("UPDATE external_calls SET leased_until = now() + interval '1 year'")
+    await system.visas.rows("UPDATE dockyard.external_calls SET leased_until = now() + interval '1 year'")
     await system.advance(TIMEOUT)
     assert await system.finish() == ["desk 7", "visa ada"]
 
@@ -172,7 +174,7 @@ async def test_a_saga_that_cannot_cancel_is_parked_and_resumes_by_itself(system:
     trip_id = await system.start()
     system.consulate.status_after_cancel = "reviewing"
     await system.advance(TIMEOUT)
-    await until(lambda: system.trips.rows("SELECT FROM sagas WHERE status = 'parked'"))
+    await until(lambda: system.trips.rows("SELECT FROM dockyard.sagas WHERE status = 'parked'"))
     if decider == "operator":
         (await repair(system.visas, "took-effect", result={"number": "7"})).raise_for_status()
     else:
@@ -198,7 +200,7 @@ async def test_a_saga_that_sleeps_for_a_year_is_not_purged(system: System) -> No
     system.consulate.statuses = dict.fromkeys((sleeping, ended), "issued")
     await system.start(sleeping, "later")
     await system.start(ended, state="completed")
-    await system.trips.rows("UPDATE sagas SET updated_at = now() - interval '91 days'")
+    await system.trips.rows("UPDATE dockyard.sagas SET updated_at = now() - interval '91 days'")
 
     async def purge() -> None:
         await age(system.visas)

@@ -17,13 +17,17 @@ async def test_old_ended_sagas_of_every_prefix_are_purged_with_their_records(
     purged = [await trips.run("completed", saga_id=old_id(prefix)) for prefix in ("day", "day_trip", "voyage")]
     await trips.run("completed", trips.cancellation, f"{purged[0]}/cancel")
     parked = await trips.park_at(hotels, "do send-voucher", saga_id=old_id("voyage", 1))
-    await trips.query("UPDATE sagas SET updated_at = now() - interval '31 days'")
+    await trips.query("UPDATE dockyard.sagas SET updated_at = now() - interval '31 days'")
     kept = {parked, await trips.run("completed", saga_id=old_id("day", 1)), await trips.run("completed")}
 
     context = trips.service.context
     assert sum([count async for count in saga_purge(context.database, 30, context.clock)()]) == 4
 
-    for ids in ("saga_id FROM sagas", "saga_id FROM saga_log", "substr(transaction_id, 6) FROM barrier"):
+    for ids in (
+        "saga_id FROM dockyard.sagas",
+        "saga_id FROM dockyard.saga_log",
+        "substr(transaction_id, 6) FROM dockyard.barrier",
+    ):
         assert set(await trips.query(f"SELECT {ids}")) == kept
 
 
@@ -33,7 +37,7 @@ async def test_transaction_has_ended_unless_one_of_its_sagas_is_unfinished_or_re
     ended, cancelling, purged = await trips.run("completed"), await trips.run("completed"), old_id("trip")
     await trips.park_at(hotels, "undo send-voucher", trips.cancellation, f"{cancelling}/cancel")
     parked = await trips.park_compensating(hotels)
-    await trips.query("UPDATE sagas SET updated_at = now() - interval '91 days'")
+    await trips.query("UPDATE dockyard.sagas SET updated_at = now() - interval '91 days'")
     recent = await trips.run("completed")
 
     async with trips.grpc("internal") as channel:

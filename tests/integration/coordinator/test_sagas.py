@@ -125,7 +125,7 @@ async def test_rejected_pivot_leaves_no_write_and_no_decision_to_commit(trips: T
 
     assert await trips.effects(trip_id) == ["award", "revoke 20", "fail over-budget"]
     assert hotels.effects[trip_id] == {}
-    assert await trips.query("SELECT decision FROM sagas") == ["abort"]
+    assert await trips.query("SELECT decision FROM dockyard.sagas") == ["abort"]
 
 
 async def test_concurrent_sagas_each_take_effect_once(trips: Trips) -> None:
@@ -147,7 +147,9 @@ async def test_recovery_repeats_no_local_effect_and_restores_its_result(
         await hotels.until_reached("do reserve-room")
         asyncio.get_running_loop().call_soon(reserving.set)
     async with Trips().running(settings, background_tasks=False) as stopped:
-        await stopped.query("DELETE FROM saga_log")  # As after a crash, which loses the lazily written results.
+        await stopped.query(
+            "DELETE FROM dockyard.saga_log"
+        )  # As after a crash, which loses the lazily written results.
 
     async with Trips().running(settings) as second:
         assert (await second.wait(trip_id)).state == "completed"
@@ -158,8 +160,10 @@ async def test_pivot_is_rolled_back_if_its_log_entries_are_fenced_off(trips: Tri
     reserving = hotels.pause("do reserve-room")
     trip_id = await trips.start()
     await hotels.until_reached("do reserve-room")
-    await until(lambda: trips.query("SELECT 1 FROM saga_log"))  # After this flush, the next write is the pivot's.
-    await trips.query("UPDATE sagas SET owner_token = owner_token + 100")
+    await until(
+        lambda: trips.query("SELECT 1 FROM dockyard.saga_log")
+    )  # After this flush, the next write is the pivot's.
+    await trips.query("UPDATE dockyard.sagas SET owner_token = owner_token + 100")
 
     reserving.set()
     await trips.until_reached("confirm")
@@ -169,18 +173,18 @@ async def test_pivot_is_rolled_back_if_its_log_entries_are_fenced_off(trips: Tri
 
     await until(has_stopped)
     assert await trips.effects(trip_id) == ["award"]
-    assert await trips.query("SELECT decision FROM sagas") == [""]
+    assert await trips.query("SELECT decision FROM dockyard.sagas") == [""]
 
 
 async def test_sensitive_fields_are_erased_when_the_saga_ends(trips: Trips, hotels: FakeParticipant) -> None:
     reserving = hotels.pause("do reserve-room")
     trip_id = await trips.start()
-    assert await trips.query("SELECT input FROM sagas") == [{"nights": 2, "passport": "P-123"}]
+    assert await trips.query("SELECT input FROM dockyard.sagas") == [{"nights": 2, "passport": "P-123"}]
 
     reserving.set()
     await trips.wait(trip_id)
 
-    assert await trips.query("SELECT input FROM sagas") == [{"nights": 2}]
+    assert await trips.query("SELECT input FROM dockyard.sagas") == [{"nights": 2}]
 
 
 async def test_starting_an_existing_saga_does_nothing(trips: Trips, hotels: FakeParticipant) -> None:
@@ -238,7 +242,7 @@ async def test_timeout_or_shutdown_ends_a_wait(trips: Trips, hotels: FakePartici
 
 async def test_call_runs_an_action_without_a_saga(trips: Trips) -> None:
     assert await trips.sagas.call(RESERVE_ROOM, "t1", RoomRequest(3)) == Reservation(300, ARRIVAL)
-    assert await trips.query("SELECT 1 FROM sagas") == []
+    assert await trips.query("SELECT 1 FROM dockyard.sagas") == []
 
 
 @pytest.mark.parametrize(

@@ -129,7 +129,7 @@ async def test_step_is_compensated_when_its_retry_is_rejected(system: System) ->
         for saga, change in [(BOOK, "invalid-request"), *((saga, "idempotency-key-reused") for saga in PROTOCOLS)]:
             system.network.change = CHANGES[change]
             assert (await system.run(saga), await system.free_rooms()) == ("compensated", 10), (saga.name, change)
-            assert await system.hotels.rows("SELECT * FROM holds") == []
+            assert await system.hotels.rows("SELECT * FROM dockyard.holds") == []
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,9 @@ async def test_timeline_shows_no_effect_for_a_stored_rejection(system: System) -
 
 async def test_result_that_cannot_be_decoded_is_not_a_rejection(system: System) -> None:
     await system.hotels.execute(RESERVE, "trip_1", Rooms())
-    await system.hotels.rows("UPDATE barrier SET result = $1", StoredResult(b"{}").encode())  # Another release's.
+    await system.hotels.rows(
+        "UPDATE dockyard.barrier SET result = $1", StoredResult(b"{}").encode()
+    )  # Another release's.
     with pytest.raises(InDoubtError, match="does not match its contract: invalid Reservation"):
         await system.hotels.execute(RESERVE, "trip_1", Rooms())
 

@@ -45,7 +45,7 @@ async def test_replica_without_the_version_leaves_a_waiting_saga_to_one_that_has
         assert await runtime.count_stranded_sagas() == 0
         await rolled_back.advance(THREE_DAYS)
         assert (await runtime.log.wake_due(10), await runtime.count_stranded_sagas()) == ([], 1)
-        assert await rolled_back.query("SELECT status FROM sagas") == ["waiting"]
+        assert await rolled_back.query("SELECT status FROM dockyard.sagas") == ["waiting"]
 
     async with Loans(declare(2), declare()).running(settings) as restored:
         assert (await restored.wait(loan_id)).state == "compensated"
@@ -60,13 +60,13 @@ async def test_waits_are_purged_only_with_their_ended_saga(settings: ServiceSett
                 loans.sagas.start(tx, saga, loan_id, Application())
         await loans.signal(ended, APPROVAL)
         assert [(await loans.wait(loan_id)).state for loan_id in (ended, waiting)] == ["completed", "waiting"]
-        await loans.query("UPDATE sagas SET updated_at = now() - interval '31 days' RETURNING 1")
+        await loans.query("UPDATE dockyard.sagas SET updated_at = now() - interval '31 days' RETURNING 1")
 
         context = loans.service.context
         async for _ in saga_purge(context.database, 30, context.clock)():
             pass
 
         for table in ("sagas", "saga_log", "saga_waits"):
-            assert set(await loans.query(f"SELECT saga_id FROM {table}")) == {waiting}  # noqa: S608
+            assert set(await loans.query(f"SELECT saga_id FROM dockyard.{table}")) == {waiting}  # noqa: S608
         assert await loans.signal(waiting, APPROVAL) == "accepted"
         assert (await loans.wait(waiting)).state == "completed"

@@ -197,7 +197,7 @@ async def test_signals_and_the_timeout_race_on_two_replicas_and_the_senders_lear
 
         async def race(timeout_ms: int) -> None:
             loan_id = await first.start(Application(timeout_ms))
-            await until(lambda: first.query("SELECT true FROM saga_waits WHERE saga_id = :id", id=loan_id))
+            await until(lambda: first.query("SELECT true FROM dockyard.saga_waits WHERE saga_id = :id", id=loan_id))
             reviews = [APPROVED, DECLINED]
             outcomes = await first.race(*map(Loans.signal, (first, second), [loan_id] * 2, [APPROVAL] * 2, reviews))
 
@@ -301,7 +301,9 @@ async def test_waiting_sagas_are_only_rows_and_their_waits_do_not_count_as_lag(
 ) -> None:
     runtime = loans.sagas._running().runtime
     loan_ids = await loans.race(*(loans.start_waiting() for _ in range(60)))
-    await loans.query("UPDATE sagas SET started_at = now() - interval '2 days', updated_at = started_at RETURNING 1")
+    await loans.query(
+        "UPDATE dockyard.sagas SET started_at = now() - interval '2 days', updated_at = started_at RETURNING 1"
+    )
 
     async def read_lags() -> list[float]:
         async with loans.service.context.database.read() as connection:
@@ -309,7 +311,7 @@ async def test_waiting_sagas_are_only_rows_and_their_waits_do_not_count_as_lag(
             return [stalled.one()[1], (await connection.execute(SAGA_BACKLOG)).one()[1]]
 
     assert (len(runtime.executor.saga_ids), await read_lags()) == (0, [0, 0])
-    assert await loans.query("SELECT DISTINCT owner_token FROM sagas") == [0]
+    assert await loans.query("SELECT DISTINCT owner_token FROM dockyard.sagas") == [0]
     hotels.pause("undo reserve-room")
     await loans.advance(THREE_DAYS)
     await hotels.until_reached("undo reserve-room", len(loan_ids))
@@ -330,7 +332,7 @@ async def test_woken_sagas_that_are_stuck_leave_room_for_new_ones(
         await hotels.until_reached("undo reserve-room", 2)
 
         assert await outcome_of(loans, await loans.start(saga=other)) == "completed"
-        assert await loans.query("SELECT count(*) FROM sagas WHERE status = 'waiting'") == [3]
+        assert await loans.query("SELECT count(*) FROM dockyard.sagas WHERE status = 'waiting'") == [3]
 
         release.set()
         assert [await outcome_of(loans, loan_id) for loan_id in loan_ids] == ["wait-timed-out"] * 5

@@ -63,7 +63,9 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # An id that JSON escapes, and another that contains it.
 ADA, GRACE = 'a"\\dä', 'a"\\dä2'
-ALL_HANDLED = "SELECT WHERE NOT EXISTS (TABLE deferred_messages) AND NOT EXISTS (TABLE durable_timers)"
+ALL_HANDLED = (
+    "SELECT WHERE NOT EXISTS (TABLE dockyard.deferred_messages) AND NOT EXISTS (TABLE dockyard.durable_timers)"
+)
 SELECT_LOCK_WAITS = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 RETENTION_PAGE = Path(__file__).parents[3] / "docs/data-retention.md"
 
@@ -114,8 +116,8 @@ async def test_aggregates_snapshots_caches_and_rebuilds_read_the_field_as_erased
     await club.join(ADA, GRACE)
     await club.join(GRACE, "alan", ADA)
     await club.member_list.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
-    events = await test.running.rows("SELECT * FROM events")
-    assert await test.places(ADA) == {"personal_data", "snapshots", "member_list"}
+    events = await test.running.rows("SELECT * FROM dockyard.events")
+    assert await test.places(ADA) == {"dockyard.personal_data", "dockyard.snapshots", "member_list"}
     assert (await club.members.get(GRACE, version=2)).guest_emails == (address_of("alan"), address_of(ADA))
 
     async with club.service.transaction() as tx:
@@ -132,7 +134,7 @@ async def test_aggregates_snapshots_caches_and_rebuilds_read_the_field_as_erased
     assert (ada.email, ada.guest_emails) == (None, (address_of(GRACE),))
     assert (grace.email, grace.guest_emails) == (address_of(GRACE), (address_of("alan"), None))
     assert json.loads((await club.members.history(ADA))[0].json) == {"email": None}
-    assert await test.running.rows("SELECT * FROM events") == events
+    assert await test.running.rows("SELECT * FROM dockyard.events") == events
 
     async def is_rebuilt() -> bool:
         return (await club.member_list.rebuild("key")).is_done
@@ -163,7 +165,7 @@ async def test_a_handler_that_has_read_the_data_cannot_store_it_again(test: Runn
     async with asyncio.TaskGroup() as group, test.club.service.transaction() as tx:
         member = await tx.load(Member, ADA)
         erasure = group.create_task(test.erase(ADA), context=Context())
-        await until(lambda: test.running.rows("SELECT FROM personal_data WHERE value IS NULL"))
+        await until(lambda: test.running.rows("SELECT FROM dockyard.personal_data WHERE value IS NULL"))
         member.record(EmailChanged(member.email))
         member.record(invitation())
     assert erasure.done() and await test.places(ADA) == set()
@@ -190,7 +192,7 @@ async def test_unfinished_sagas_and_calls_delay_only_their_own_subjects(test: Ru
     assert await test.try_erase(GRACE) == f"the erasure waits for the saga {saga_id} to end"
     async with club.service.transaction() as tx:
         await club.sagas.signal(tx, saga_id, ANSWER, Answer())
-    await until(lambda: test.running.rows("SELECT FROM sagas WHERE status = 'ended'"))
+    await until(lambda: test.running.rows("SELECT FROM dockyard.sagas WHERE status = 'ended'"))
     assert await test.try_erase(GRACE) == "the erasure waits for a call of letter-1 to an outside system"
     club.is_post_slow = False
     await test.erase(GRACE)
@@ -213,8 +215,8 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
     }
     async with run_service(club.service, url, background_tasks=True, **settings) as running:
         test = RunningClub(club, running)
-        await until(lambda: running.rows("SELECT FROM deferred_messages WHERE parked HAVING count(*) = 2"))
-        ids = dict(await running.rows("SELECT subject, message_id FROM deferred_messages"))
+        await until(lambda: running.rows("SELECT FROM dockyard.deferred_messages WHERE parked HAVING count(*) = 2"))
+        ids = dict(await running.rows("SELECT subject, message_id FROM dockyard.deferred_messages"))
 
         async def act(action: str, key: str, **body: str) -> None:
             path, headers = f"/v1/messages/{ids[key]}/{action}", {"Idempotency-Key": key}
@@ -223,13 +225,13 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
             ).raise_for_status()
 
         await act("skip", "skipped", evidence="a test")
-        assert "deferred_messages" in await test.places(ADA)
+        assert "dockyard.deferred_messages" in await test.places(ADA)
         await test.erase(ADA)
         assert (await test.places(ADA), keys_with(clean_redis, address_of(ADA))) == (set(), set())
 
         club.is_broken = False
         await act("retry", "retried")
-        await running.rows("UPDATE durable_timers SET due_at = now()")
+        await running.rows("UPDATE dockyard.durable_timers SET due_at = now()")
         await until(lambda: running.rows(ALL_HANDLED))
     assert sorted(club.received, key=str) == [[address_of(GRACE), None], [None, address_of(GRACE)]]
 
@@ -248,7 +250,9 @@ async def test_an_external_delivery_that_fails_after_the_erasure_stores_no_error
         (message,) = await queue.lease((await queue.scan("", 1)).due_ids, WAIT_TIMEOUT_SECONDS)
         await test.erase(ADA)
         await queue.record_failures([FailedDelivery(message, address_of(ADA), counts=True, delay_seconds=0)])
-        assert await running.rows("SELECT failures, error FROM deferred_messages") == [(1, "personal data was erased")]
+        assert await running.rows("SELECT failures, error FROM dockyard.deferred_messages") == [
+            (1, "personal data was erased")
+        ]
 
 
 async def test_a_redelivery_that_fails_during_the_erasure_stores_no_error_text(url: str) -> None:
@@ -263,7 +267,9 @@ async def test_a_redelivery_that_fails_during_the_erasure_stores_no_error_text(u
             await queue_invitation(running)
             database, clock = running.context.database, running.context.clock
             await RedeliveryWorker(database, "mail", fail_when_the_erasure_waits, clock, is_grouped=False).step()
-        assert await running.rows("SELECT failures, error FROM deferred_messages") == [(1, "personal data was erased")]
+        assert await running.rows("SELECT failures, error FROM dockyard.deferred_messages") == [
+            (1, "personal data was erased")
+        ]
 
 
 @pytest.mark.usefixtures("no_cache_wait")
@@ -321,7 +327,7 @@ async def test_a_timer_from_an_earlier_reader_cannot_fire_after_the_function(url
         async with asyncio.TaskGroup() as group, club.service.transaction() as tx:
             await tx.load(Member, ADA)
             group.create_task(RunningClub(club, running).erase(ADA), context=Context())
-            await until(lambda: running.rows("SELECT FROM personal_data WHERE value IS NULL"))
+            await until(lambda: running.rows("SELECT FROM dockyard.personal_data WHERE value IS NULL"))
             tx.schedule(guests.add, Guest.of(ADA), after=timedelta(0))
         assert await running.rows("SELECT * FROM member_list") == [(ADA, None)]
 
@@ -355,7 +361,7 @@ async def test_an_event_of_the_same_name_in_another_topic_hides_no_mark(url: str
 async def test_the_reason_of_a_quarantine_is_erased(url: str) -> None:
     async with run_service((club := Club()).service, url) as running:
         await club.join(ADA)
-        quarantine = "INSERT INTO quarantined_streams VALUES ('list_member', $1, $2, 0, 1, now(), 'infinity')"
+        quarantine = "INSERT INTO dockyard.quarantined_streams VALUES ('list_member', $1, $2, 0, 1, now(), 'infinity')"
         await running.rows(quarantine, ADA, f"ValueError: cannot parse {address_of(ADA)}")
         await RunningClub(club, running).erase(ADA)
         assert await tables_with(url, address_of(ADA)) == set()
@@ -398,7 +404,7 @@ async def test_data_from_before_the_mark_reads_as_erased_and_is_reported(
             sagas.start(tx, invite, waiting := tx.new_id("invite"), unmarked)
         async with earlier.transaction() as tx:
             await sagas.signal(tx, ended, answer, Answer())
-        await until(lambda: running.rows("SELECT FROM sagas WHERE status = 'ended'"))
+        await until(lambda: running.rows("SELECT FROM dockyard.sagas WHERE status = 'ended'"))
 
     async with run_service((club := Club()).service, url, background_tasks=True, lease_seconds=30) as running:
         test = RunningClub(club, running)
@@ -406,18 +412,21 @@ async def test_data_from_before_the_mark_reads_as_erased_and_is_reported(
         async with club.service.transaction() as tx:
             await club.sagas.signal(tx, waiting, ANSWER, Answer())
         await test.erase(ADA)
-        assert (await test.try_erase(ADA), await test.places(ADA)) == (ErasureResult(plain_events=1), {"events"})
+        assert (await test.try_erase(ADA), await test.places(ADA)) == (
+            ErasureResult(plain_events=1),
+            {"dockyard.events"},
+        )
         assert [(await club.members.get(name)).email for name in (ADA, GRACE)] == [None, address_of(GRACE)]
 
-        await running.rows("GRANT UPDATE ON events TO CURRENT_USER")
+        await running.rows("GRANT UPDATE ON dockyard.events TO CURRENT_USER")
         await running.rows(RETENTION_PAGE.read_text().partition("```sql\n")[2].partition("```")[0])
         assert (await test.try_erase(ADA), await test.places(ADA)) == (ErasureResult(plain_events=0), set())
-        assert "events" in await test.places(GRACE)
+        assert "dockyard.events" in await test.places(GRACE)
 
 
 async def test_sagas_of_a_rollback_or_of_a_retired_version_lose_the_fields(url: str) -> None:
     ended = """
-        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)
+        INSERT INTO dockyard.sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)
         VALUES ($1, 'invite', $2, 'ended', $3, '', now(), now())
     """
     for saga_id, version in (("second_1", INVITE.version), ("first_1", INVITE.version), ("third_1", 7)):
@@ -430,7 +439,7 @@ async def test_sagas_of_a_rollback_or_of_a_retired_version_lose_the_fields(url: 
 @pytest.mark.usefixtures("no_cache_wait")
 async def test_an_event_whose_upcaster_fails_delays_the_erasure_and_is_searched_after_a_fix(url: str) -> None:
     stored = """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        INSERT INTO dockyard.events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
         VALUES ($1, 1, 'EmailChanged', '{"mail": "ada@example.com"}', '', now(), 'Member')
     """
     await rows(url, stored, ADA)
@@ -459,7 +468,7 @@ async def test_an_event_whose_upcaster_fails_delays_the_erasure_and_is_searched_
 
 async def test_an_older_event_with_a_huge_subject_delays_no_erasure(url: str) -> None:
     stored = """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        INSERT INTO dockyard.events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
         VALUES ('alan', 1, 'GuestsInvited', $1, '', now(), 'Member')
     """
     await rows(url, stored, invitation(secrets.token_hex(5000)).model_dump_json(by_alias=True))
@@ -470,12 +479,14 @@ async def test_an_older_event_with_a_huge_subject_delays_no_erasure(url: str) ->
 @pytest.mark.sweep
 async def test_an_aggregate_with_thousands_of_values_is_erased(url: str) -> None:
     stored = """
-        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
+        INSERT INTO dockyard.events (stream_id, version, type, data, traceparent, recorded_at, stream_type)
         SELECT 'alan', n, 'EmailChanged', '{"email": null}', '', now(), 'Member' FROM generate_series(1, 10000) AS n
     """
     await rows(url, stored)
     await rows(
-        url, """INSERT INTO personal_data SELECT sequence, 'alan', '{email}', '"alan@example.com"' FROM events"""
+        url,
+        """INSERT INTO dockyard.personal_data
+           SELECT sequence, 'alan', '{email}', '"alan@example.com"' FROM dockyard.events""",
     )
     async with run_service((club := Club()).service, url) as running:
         await RunningClub(club, running).erase("alan")
@@ -559,8 +570,8 @@ async def test_the_guide_erases_a_reader(make_database: DatabaseFactory, clean_r
         await guide.join(guide.ReaderJoined("ada", address_of("ada")))
         await guide.reader_list.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
         await until(lambda: mail.rows("SELECT FROM recipients"))
-        assert await tables_with(url, address_of("ada")) >= {"personal_data", "readers"}
+        assert await tables_with(url, address_of("ada")) >= {"dockyard.personal_data", "readers"}
         assert (await library.http.delete("/readers/me")).status_code == 202
-        await until(lambda: library.rows("SELECT FROM sagas WHERE outcome = 'completed'"))
+        await until(lambda: library.rows("SELECT FROM dockyard.sagas WHERE outcome = 'completed'"))
         assert (await tables_with(url, address_of("ada")), (await guide.readers.get("ada")).email) == (set(), None)
         assert await tables_with(mail_url, address_of("ada")) == set()

@@ -10,9 +10,10 @@ from tests.conftest import DatabaseFactory
 from tests.running_service import run_service
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-LEFT_OPEN = (
-    "SELECT transaction_id FROM holds UNION ALL SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"
-)
+LEFT_OPEN = """
+    SELECT transaction_id FROM dockyard.holds
+     UNION ALL SELECT gid FROM pg_prepared_xacts WHERE database = current_database()
+"""
 
 
 @dataclass(frozen=True)

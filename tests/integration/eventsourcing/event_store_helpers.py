@@ -54,6 +54,6 @@ async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.
 def insert_event_sql(stream_id: str, version: int = 1) -> str:
     """Return an SQL statement that inserts one test event into the event store's table."""
     return (
-        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at, stream_type)"  # noqa: S608  (test constants)
+        "INSERT INTO dockyard.events (stream_id, version, type, data, traceparent, recorded_at, stream_type)"  # noqa: S608  (test constants)
         f" VALUES ('{stream_id}', {version}, 'Placed', '{{}}', '', now(), 'Trip')"
     )

@@ -20,7 +20,7 @@ from tests.integration.eventsourcing.trips import Invoice, InvoiceSent, Trip, Tr
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 INSERT_CONFIRMATION = """
-    INSERT INTO events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
+    INSERT INTO dockyard.events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
     VALUES ($1, 'Trip', 2, 'TripConfirmed', $2, '{"price": 300}', '', now())
 """
 THREE_LISTENERS = """
@@ -58,7 +58,7 @@ async def test_state_history_and_past_states_come_from_the_events(trips: TripSer
 
 async def test_a_past_state_skips_no_event_despite_clock_skew(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga")
-    await trips.tamper("UPDATE events SET recorded_at = recorded_at + interval '1 hour' WHERE version = 2")
+    await trips.tamper("UPDATE dockyard.events SET recorded_at = recorded_at + interval '1 hour' WHERE version = 2")
     last = (await trips.trips.history("t1"))[-1]
     assert len((await trips.trips.get("t1", time=last.recorded_at)).stops) == 2
 
@@ -82,7 +82,7 @@ def test_each_older_version_needs_an_upcaster() -> None:
 
 async def test_loading_starts_at_a_snapshot_of_the_same_schema(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga", "Rome")
-    await trips.tamper("""UPDATE events SET data = '{"stop": {"city": "edited"}}' WHERE version > 1""")
+    await trips.tamper("""UPDATE dockyard.events SET data = '{"stop": {"city": "edited"}}' WHERE version > 1""")
 
     async def cities() -> list[str]:
         trip = await trips.trips.get("t1")
@@ -90,7 +90,7 @@ async def test_loading_starts_at_a_snapshot_of_the_same_schema(trips: TripServic
         return [stop.city for stop in trip.stops]
 
     assert await cities() == ["Oslo", "Riga", "edited"]
-    await trips.rows("UPDATE snapshots SET schema = 'of another release'")
+    await trips.rows("UPDATE dockyard.snapshots SET schema = 'of another release'")
     assert await cities() == ["edited"] * 3
 
 
@@ -152,7 +152,7 @@ async def test_a_quarantined_aggregate_resumes_without_repeating_events(trips: T
     await trips.counts.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
     trips.failing_types.add("TripConfirmed")
     await trips.confirm("t1")
-    await until(lambda: trips.rows("SELECT FROM quarantined_streams"))
+    await until(lambda: trips.rows("SELECT FROM dockyard.quarantined_streams"))
     trips.failing_types.clear()
     await until(lambda: trips.rows("SELECT FROM event_counts WHERE type = 'TripConfirmed'"))
     assert await trips.rows("SELECT count FROM event_counts") == [(1,), (1,)]
@@ -236,8 +236,12 @@ async def test_replicas_announce_only_the_changes_that_another_may_wait_for(
 async def test_services_role_cannot_change_events(trips: TripService) -> None:
     await trips.request("t1")
 
-    for statement in ("UPDATE events SET type = 'Edited'", "DELETE FROM events", "TRUNCATE events"):
+    for statement in (
+        "UPDATE dockyard.events SET type = 'Edited'",
+        "DELETE FROM dockyard.events",
+        "TRUNCATE dockyard.events",
+    ):
         with pytest.raises(asyncpg.InsufficientPrivilegeError):
             await trips.rows(statement)
 
-    assert await trips.rows("SELECT type FROM events") == [("TripRequested",)]
+    assert await trips.rows("SELECT type FROM dockyard.events") == [("TripRequested",)]

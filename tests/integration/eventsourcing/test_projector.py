@@ -64,7 +64,7 @@ class SampleProjection:
     async def quarantined(self) -> dict[str, int]:
         """Return the number of attempts for each event stream that was quarantined because an event failed to apply."""
         async with self.database.read() as connection:
-            result = await connection.execute(text("SELECT stream_id, attempts FROM quarantined_streams"))
+            result = await connection.execute(text("SELECT stream_id, attempts FROM dockyard.quarantined_streams"))
             return {row[0]: row[1] for row in result}
 
 
@@ -78,7 +78,8 @@ async def set_retry_time(database: Database, *, hours: int = 0) -> None:
     """Schedule the projector's next retry of every quarantined (failed) event stream for `hours` from now."""
     async with database.read() as connection:
         await connection.execute(
-            text("UPDATE quarantined_streams SET retry_at = now() + make_interval(hours => :hours)"), {"hours": hours}
+            text("UPDATE dockyard.quarantined_streams SET retry_at = now() + make_interval(hours => :hours)"),
+            {"hours": hours},
         )
 
 
@@ -224,8 +225,8 @@ async def test_a_replica_that_waited_for_the_checkpoint_sees_a_new_quarantine(
     await sample.projector.step()
     await append_events(database, "broken", "Teleported", "Confirmed")
     quarantine_the_first_event = """
-        UPDATE projections SET sequence = 1;
-        INSERT INTO quarantined_streams (projection, stream_id, reason, from_position, retry_at)
+        UPDATE dockyard.projections SET sequence = 1;
+        INSERT INTO dockyard.quarantined_streams (projection, stream_id, reason, from_position, retry_at)
         VALUES ('shown', 'broken', 'a bug', 1, now() + interval '1 day')
     """
     async with open_transaction(url, quarantine_the_first_event) as other, asyncio.TaskGroup() as group:

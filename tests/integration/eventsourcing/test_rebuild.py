@@ -108,7 +108,7 @@ async def test_killed_rebuild_keeps_the_old_read_model_and_resumes(trips: TripSe
         ("confirmed" if failpoint == AFTER_SWAP else "old",)
     ]
     if AFTER_BATCH in failpoint:
-        assert await trips.rows("SELECT sequence FROM rebuilding_trip_view.projections") == [(2 * BATCH_SIZE,)]
+        assert await trips.rows("SELECT sequence FROM rebuilding_trip_view.dockyard_projections") == [(2 * BATCH_SIZE,)]
     await rebuild(trips.view)
     assert (await trips.rows(SELECT_TRIPS), await trips.rows(SELECT_SCHEMAS)) == (expected, [])
 
@@ -119,11 +119,11 @@ async def test_rebuild_repairs_a_corrupt_read_model(trips: TripService) -> None:
     await trips.rows("DELETE FROM stop_rows WHERE trip_id = 'a00'")
     await trips.rows("UPDATE trip_rows SET status = 'lost'")
     await trips.rows(
-        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)"
+        "INSERT INTO dockyard.quarantined_streams (projection, stream_id, reason, retry_at)"
         " VALUES ('trip_view', 'a01', 'a bug', now() + interval '1 day')"
     )
     await rebuild(trips.view)
-    assert await trips.rows("SELECT FROM quarantined_streams") == []
+    assert await trips.rows("SELECT FROM dockyard.quarantined_streams") == []
     expected += await book(trips, "b", 1)
     assert await trips.rows(SELECT_TRIPS) == expected
 
@@ -155,9 +155,9 @@ async def test_requests_with_one_key_share_one_rebuild(trips: TripService) -> No
 async def test_rebuild_never_moves_the_position_backwards(url: str) -> None:
     async with run_trips(url, background_tasks=False) as trips:
         await trips.request("a")
-        await trips.rows("INSERT INTO projections VALUES ('trip_view', 99)")
+        await trips.rows("INSERT INTO dockyard.projections VALUES ('trip_view', 99)")
         assert not (await trips.view.rebuild("a key")).is_done
-        assert await trips.rows("SELECT sequence FROM projections") == [(99,)]
+        assert await trips.rows("SELECT sequence FROM dockyard.projections") == [(99,)]
 
 
 async def test_rebuilt_tables_keep_their_definition_also_after_a_migration_in_between(trips: TripService) -> None:

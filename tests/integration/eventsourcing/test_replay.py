@@ -72,7 +72,7 @@ async def test_a_class_variable_is_not_part_of_a_snapshot(trips: TripService) ->
             self.total += self.PRICES[event.item]
 
     assert (await store_and_load(trips, Priced("p1"), ItemAdded("lamp"))).total == 30
-    assert await trips.rows("SELECT state::text FROM snapshots") == [('{"total":30}',)]
+    assert await trips.rows("SELECT state::text FROM dockyard.snapshots") == [('{"total":30}',)]
 
 
 @pytest.mark.parametrize("value", [Decimal("1.5"), range(3)], ids=["changes its type", "has no JSON form"])
@@ -88,7 +88,7 @@ async def test_a_state_that_json_cannot_hold_gets_no_snapshot(trips: TripService
 
 async def test_an_unreadable_snapshot_is_ignored(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga", "Rome")
-    await trips.rows("""UPDATE snapshots SET state = '{"stops": [{"former_field": "Oslo"}]}'""")
+    await trips.rows("""UPDATE dockyard.snapshots SET state = '{"stops": [{"former_field": "Oslo"}]}'""")
     assert [stop.city for stop in (await trips.trips.get("t1")).stops] == ["Oslo", "Riga", "Rome"]
 
 

@@ -145,7 +145,7 @@ class TripService:
 
     async def tamper(self, statement: str) -> None:
         """Run an update of stored events, which the service's role may not do until it grants itself the privilege."""
-        await self.rows("GRANT UPDATE ON events TO CURRENT_USER")
+        await self.rows("GRANT UPDATE ON dockyard.events TO CURRENT_USER")
         await self.rows(statement)
 
 

@@ -96,7 +96,7 @@ async def test_a_group_is_one_transaction_even_if_handlers_reject_before_they_wr
         outcomes = await together(*(hotels.execute(BLOCK, f"t{n}", Rooms(count=n)) for n in (4, 7, 5, 2, 1)))
 
     assert [describe(outcome) for outcome in outcomes] == ["done", "full", "done", "full", "done"]
-    assert await rows(hotels_url, "SELECT count(DISTINCT xmin::text) FROM barrier") == [(1,)]
+    assert await rows(hotels_url, "SELECT count(DISTINCT xmin::text) FROM dockyard.barrier") == [(1,)]
 
 
 async def test_a_locked_row_delays_only_the_invocations_of_a_group_that_need_it(hotels: RunningService) -> None:

@@ -156,7 +156,7 @@ def subscriber(service: Service[Any], *, group_commit: bool) -> Invoker:
     async def invoke(running: RunningService, name: str) -> None:
         async with service.transaction() as tx:
             tx.publish(NOTES, Note(name), key=name)
-        await until_handled(running, name, "SELECT subject FROM deferred_messages WHERE failures > 0")
+        await until_handled(running, name, "SELECT subject FROM dockyard.deferred_messages WHERE failures > 0")
 
     return invoke
 
@@ -180,7 +180,7 @@ def projection(service: Service[Any], *, group_commit: bool) -> Invoker:
         notebook.record(Note(name))
         async with service.transaction() as tx:
             tx.add(notebook)
-        await until_handled(running, name, "SELECT stream_id FROM quarantined_streams")
+        await until_handled(running, name, "SELECT stream_id FROM dockyard.quarantined_streams")
 
     return invoke
 

@@ -75,7 +75,7 @@ async def test_creating_an_existing_product_updates_price_but_not_stock(inventor
 async def test_listing_is_published_on_creation_and_price_change(inventory: InventoryHarness) -> None:
     await inventory.create_products("same", lamp=99)
     await inventory.create_products("raise", 5200, lamp=99, bolt=1)
-    rows = await inventory.rows("SELECT data FROM outbox WHERE topic = 'catalogue' ORDER BY sequence")
+    rows = await inventory.rows("SELECT data FROM dockyard.outbox WHERE topic = 'catalogue' ORDER BY sequence")
     events = [events_pb2.ProductListed.FromString(data) for (data,) in rows]
     assert [(event.sku, event.price.minor_units, event.revision) for event in events] == [
         ("lamp", 4900, 1),
@@ -344,7 +344,7 @@ async def test_a_purged_key_deducts_nothing_again_and_its_stock_can_be_returned(
     await post(inventory, "/v1/products", catalogue_body(anvil=3), key="products")
     created = (await post(inventory, "/v1/deductions", lines_body(anvil=1))).json()
     async with service.transaction() as tx:
-        await tx.connection.execute(text("DELETE FROM barrier"))
+        await tx.connection.execute(text("DELETE FROM dockyard.barrier"))
 
     again = await post(inventory, "/v1/deductions", lines_body(anvil=1))
     assert parse_problem(again) == (409, "idempotency-key-expired")

@@ -10,7 +10,7 @@ from tests.integration.inventory.harness import serve_inventory
 from tests.server_processes import NAMESPACE
 from tests.waiting import until
 
-SELECT_EVENTS = "SELECT subject, type, data FROM outbox WHERE topic = 'checkouts' ORDER BY subject, sequence"
+SELECT_EVENTS = "SELECT subject, type, data FROM dockyard.outbox WHERE topic = 'checkouts' ORDER BY subject, sequence"
 
 
 def order_placed(order_id: str, coordination: str = "choreographed", **quantities: int) -> events_pb2.OrderPlaced:

@@ -108,8 +108,8 @@ async def test_prepares_with_opposite_product_order_do_not_deadlock(inventory: I
 async def test_stock_is_returned_once_after_the_idempotency_records_were_purged(inventory: InventoryHarness) -> None:
     order_id = IdGenerator(SystemClock()).new("ord")
     await inventory.execute(deduct(order_id, lamp=2))
-    await inventory.rows("INSERT INTO barrier_purge_watermark (after, upto) VALUES ('ord_', $1)", order_id)
+    await inventory.rows("INSERT INTO dockyard.barrier_purge_watermark (after, upto) VALUES ('ord_', $1)", order_id)
     for _ in range(2):
-        await inventory.rows("DELETE FROM barrier WHERE transaction_id = $1", order_id)
+        await inventory.rows("DELETE FROM dockyard.barrier WHERE transaction_id = $1", order_id)
         assert await inventory.execute(undo(order_id)) == ["ok"]
         assert await inventory.stock("lamp") == (10, 0, 0)

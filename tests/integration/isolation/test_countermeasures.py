@@ -23,9 +23,9 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 Checkout = Callable[[BookShipment], Saga[Order]]
 
 HAS_ENDED_OR_FOUND_THE_LOCK = """
-    SELECT 1 FROM sagas WHERE saga_id = $1 AND status = 'ended'
+    SELECT 1 FROM dockyard.sagas WHERE saga_id = $1 AND status = 'ended'
      UNION ALL
-    SELECT 1 FROM saga_log WHERE saga_id = $1 AND entry->>'message' LIKE '%is locked by%'
+    SELECT 1 FROM dockyard.saga_log WHERE saga_id = $1 AND entry->>'message' LIKE '%is locked by%'
 """
 
 

@@ -198,7 +198,7 @@ async def test_every_message_crosses_the_bridge_through_kills_rebalances_and_a_r
     assert await wait_for_effects(database, 5000) == list(range(5000))
     for (numbers,) in await rows(database, "SELECT array_agg(number ORDER BY position) FROM effects GROUP BY key"):
         assert numbers == sorted(numbers)
-    assert await rows(database, "SELECT error FROM deferred_messages WHERE parked") == []
+    assert await rows(database, "SELECT error FROM dockyard.deferred_messages WHERE parked") == []
     check_exported(records, 5000, frozen_before=3000)
 
 
@@ -313,8 +313,8 @@ async def test_an_outage_is_lag_and_makes_no_dead_letter(broker: Broker, run_rel
                     tx.publish(READINGS, Reading(number), key="key-0")
             await until(is_lagging, WAIT_SECONDS, 0.1)
             assert (await relay.http.get("/readyz")).status_code == 200
-            assert await relay.rows("SELECT max(failures), count(*) FROM deferred_messages") == [(0, 99)]
-            assert await relay.rows("SELECT count(*) FROM outbox") == [(0,)]
+            assert await relay.rows("SELECT max(failures), count(*) FROM dockyard.deferred_messages") == [(0, 99)]
+            assert await relay.rows("SELECT count(*) FROM dockyard.outbox") == [(0,)]
         finally:
             broker.start()
         records = await consume(broker, "outage.out", 100)
@@ -340,7 +340,7 @@ async def test_existing_records_are_skipped_only_at_the_first_start(
     await create_topics(broker, "late.in", "late.out", partitions=1)
     await produce(broker, "late.in", [0])
     async with run_relay("late", skip_existing=True) as relay:
-        await until(partial(relay.rows, "SELECT FROM inbox WHERE stream LIKE 'kafka/%'"))
+        await until(partial(relay.rows, "SELECT FROM dockyard.inbox WHERE stream LIKE 'kafka/%'"))
     await produce(broker, "late.in", [1])
     async with run_relay("late", skip_existing=True):
         await wait_for_effects(database, 1)
@@ -357,7 +357,7 @@ async def test_records_that_kafka_has_deleted_are_reported(
     await produce(broker, "deleted.in", [0])
     async with run_relay("deleted") as relay:
         # The offset passes the transaction's marker. Otherwise its deletion would look like a loss.
-        await until(partial(relay.rows, "SELECT FROM inbox WHERE stream LIKE 'kafka/%' AND number = 2"))
+        await until(partial(relay.rows, "SELECT FROM dockyard.inbox WHERE stream LIKE 'kafka/%' AND number = 2"))
     await produce(broker, "deleted.in", [1, 2, 3])
     async with administer(broker) as admin:
         await admin.delete_records({TopicPartition("deleted.in", 0): RecordsToDelete(4)})

@@ -170,7 +170,7 @@ async def test_a_commit_in_doubt_does_not_queue_the_record_again(
         with pytest.raises(AlreadyConsumedError):
             await replica.handle(0, 0, reading(0))
         assert await test.effects() == [("a", 0)]
-        assert await test.running.rows("SELECT FROM deferred_messages") == []
+        assert await test.running.rows("SELECT FROM dockyard.deferred_messages") == []
 
 
 async def test_a_handler_starts_a_saga_and_cannot_use_its_transaction_later(database: str) -> None:
@@ -213,7 +213,7 @@ async def test_cloudevents_reach_the_handler_of_their_type_once(database: str) -
         for offset, record in enumerate(records):
             await replica.handle(0, offset, record)
         assert await test.effects() == [("a", 1), ("a", 3)]
-        assert await test.running.rows("SELECT number FROM deferred_messages") == [(5,)]
+        assert await test.running.rows("SELECT number FROM dockyard.deferred_messages") == [(5,)]
 
 
 async def test_an_import_pauses_for_a_recreated_topic_and_for_too_many_failures(
@@ -251,7 +251,7 @@ async def test_an_erasure_reaches_a_failed_message(database: str) -> None:
             0, 0, KafkaRecord(b"ada", b'{"street": "Quay"}', {"ce_type": b"moved"})
         )
         await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
-        assert await running.rows("SELECT data, error FROM deferred_messages") == [
+        assert await running.rows("SELECT data, error FROM dockyard.deferred_messages") == [
             (b'{"street":null}', "personal data was erased")
         ]
 
@@ -272,8 +272,8 @@ async def test_events_that_are_left_out_do_not_hide_an_outage(
         async with service.transaction() as tx:
             for number in range(2):
                 tx.publish(READINGS, Reading(number), key="a")
-        await until(lambda: running.rows("SELECT FROM deferred_messages WHERE error <> ''"))
-        assert await running.rows("SELECT failures FROM deferred_messages") == [(0,)]
+        await until(lambda: running.rows("SELECT FROM dockyard.deferred_messages WHERE error <> ''"))
+        assert await running.rows("SELECT failures FROM dockyard.deferred_messages") == [(0,)]
 
 
 async def test_exports_have_a_queue_each_and_share_one_producer(database: str) -> None:

@@ -29,7 +29,7 @@ CLOSE_PUBLIC_SCHEMA = "GRANT CREATE ON SCHEMA public TO pg_database_owner; REVOK
 CREATE_TABLES = (
     "CREATE TABLE lamps (id serial PRIMARY KEY, name text)",
     "CREATE TABLE sales (id serial, lamp int REFERENCES lamps ON DELETE CASCADE, note text) PARTITION BY RANGE (id)",
-    "CALL make_append_only('sales', updatable => '{note}')",
+    "CALL dockyard.make_append_only('sales', updatable => '{note}')",
     "CREATE TABLE all_sales PARTITION OF sales DEFAULT",
     "CREATE VIEW recent_sales AS SELECT * FROM sales",
     "CREATE SCHEMA reports",
@@ -106,7 +106,7 @@ async def read_warnings(url: str, caplog: pytest.LogCaptureFixture) -> list[str]
 
 async def assert_restricted(url: str) -> None:
     await execute(url, ORDINARY_WORK)
-    assert await find_successful_attacks(url, sales="lamp", all_sales="lamp", alembic_version="version_num") == []
+    assert await find_successful_attacks(url, sales="lamp", all_sales="lamp") == []
     # PostgreSQL runs these with the owner's privileges.
     for attack in ("UPDATE recent_sales SET lamp = NULL", "DELETE FROM recent_sales", "DELETE FROM lamps"):
         with pytest.raises(asyncpg.InsufficientPrivilegeError, match="sales is append-only"):
@@ -131,17 +131,15 @@ async def test_new_tables_need_no_grant_and_one_line_makes_one_append_only(
     await assert_restricted(urls.service)
 
 
-async def test_a_separate_schema_leaves_the_applications_privileges_alone(lamps: Lamps) -> None:
+async def test_an_application_that_migrates_itself_keeps_its_privileges(lamps: Lamps) -> None:
     urls = await lamps.provision()
     await execute(urls.owner, "CREATE TABLE events (); CREATE TABLE alembic_version ()")
-    with pytest.raises(StartupError, match="would search a schema of the same name"):
-        await migrate(urls.service, owner_url=urls.owner, schema=lamps.spec.name)
-    await migrate(urls.service, owner_url=urls.owner, schema="apart")
+    await migrate(urls.service, owner_url=urls.owner)
 
-    await execute(urls.service, "SELECT apart.settled_events(); DELETE FROM apart.sagas")
+    await execute(urls.service, "SELECT dockyard.settled_events(); DELETE FROM dockyard.sagas")
     for statement in (
-        "DELETE FROM apart.events",
-        "CREATE TABLE apart.more ()",
+        "DELETE FROM dockyard.events",
+        "CREATE TABLE dockyard.more ()",
         "TABLE events",
         "TABLE alembic_version",
     ):

@@ -218,7 +218,7 @@ def check_shared_module_restarts_only_its_users(project: Project) -> None:
 
 async def seconds_until_expiry(url: str, table: str) -> float:
     connection = await asyncpg.connect(url)
-    query = f"SELECT extract(epoch FROM max(expires_at) - now()) FROM {table}"  # noqa: S608  (a constant name)
+    query = f"SELECT extract(epoch FROM max(expires_at) - now()) FROM dockyard.{table}"  # noqa: S608  (a constant name)
     try:
         return float(await connection.fetchval(query) or 0)
     finally:

@@ -307,6 +307,17 @@ signal.pause()
     assert wait_until(lambda: platform.state.phase == "down", CLOCK, WAIT_TIMEOUT_SECONDS)
 
 
+def test_an_incompatible_data_directory_is_refused_and_kept(unstarted: tuple[LocalPlatform, PlatformOptions]) -> None:
+    platform, options = unstarted
+    platform.home.create()
+    platform.home.state.write_text(content := '{"format": 0}')
+
+    with pytest.raises(HostEnvironmentError, match=f"run `dockyard down --home .* && rm -r {platform.home.path}`$"):
+        platform.up(options)
+
+    assert (platform.down(), platform.home.state.read_text()) == (False, content)
+
+
 def test_service_startup_failure_aborts_and_cleans_up(unstarted: tuple[LocalPlatform, PlatformOptions]) -> None:
     platform, options = unstarted
     with pytest.raises(HostEnvironmentError, match="DOCKYARD_PSP_COLOUR is not a setting of this service"):

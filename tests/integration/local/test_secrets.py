@@ -36,7 +36,7 @@ SERVERS = PostgresAndRedisAddresses("postgres:5432", "redis:6379")
 PRIVILEGES_SQL = """
     SELECT DISTINCT privilege
       FROM pg_tables, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'TRIGGER']) AS privilege
-     WHERE schemaname = current_schema() AND has_table_privilege(tablename, privilege)
+     WHERE schemaname IN ('public', 'dockyard') AND has_table_privilege(schemaname || '.' || tablename, privilege)
 """
 
 
@@ -256,7 +256,11 @@ def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
         assert asyncio.run(fetch_rows(owner, "CREATE TABLE added_later (id int PRIMARY KEY)")) == []
         assert asyncio.run(fetch_rows(url, "SELECT * FROM added_later")) == []
         assert asyncio.run(fetch_rows(url, PRIVILEGES_SQL)) == [("SELECT",)]
-        for change in ("INSERT INTO added_later VALUES (1)", "DELETE FROM alembic_version", "CREATE TABLE mine ()"):
+        for change in (
+            "INSERT INTO added_later VALUES (1)",
+            "DELETE FROM dockyard.alembic_version",
+            "CREATE TABLE mine ()",
+        ):
             with pytest.raises(asyncpg.InsufficientPrivilegeError):
                 asyncio.run(fetch_rows(url, change))
     # Every start of a deployment runs this again, so it must be idempotent.

@@ -120,7 +120,7 @@ class MessagingHarness:
 
     async def deferred_ids(self, *, dead_lettered: bool) -> list[str]:
         """Return the event ids of the dead letters, or of the messages that wait for a retry, oldest first."""
-        query = "SELECT event_id FROM deferred_messages WHERE parked = $1 ORDER BY message_id"
+        query = "SELECT event_id FROM dockyard.deferred_messages WHERE parked = $1 ORDER BY message_id"
         return [str(row[0]) for row in await self.rows(query, dead_lettered)]
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:

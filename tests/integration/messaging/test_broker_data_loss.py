@@ -135,20 +135,20 @@ async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness
 async def test_a_restored_consumer_dead_letters_the_purged_range_and_continues(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(4))
     await harness.deliver()
-    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", HOTELS_GROUP)
+    await harness.rows("UPDATE dockyard.inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", HOTELS_GROUP)
     await harness.redis.delete(STREAM_KEY)
     harness.consumers[HOTELS_GROUP] = harness.new_consumer(HOTELS_GROUP)
     await harness.send(*numbered_events(2, after=4))
     await harness.deliver()
     assert await harness.effects() == ids(numbered_events(6))
-    ((error,),) = await harness.rows("SELECT error FROM deferred_messages WHERE parked")
+    ((error,),) = await harness.rows("SELECT error FROM dockyard.deferred_messages WHERE parked")
     assert error.startswith("messages 2 to 4 of trips:trips:")
 
 
 async def test_a_running_consumer_replays_messages_after_a_database_restore(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(4))
     await harness.deliver(HOTELS_GROUP)
-    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", HOTELS_GROUP)
+    await harness.rows("UPDATE dockyard.inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", HOTELS_GROUP)
     await harness.rows("DELETE FROM effects WHERE event_id <> 'e01'")
     await harness.send(*numbered_events(2, after=4))
     await harness.deliver(HOTELS_GROUP)
@@ -159,7 +159,7 @@ async def test_a_running_consumer_replays_messages_after_a_database_restore(harn
 async def test_a_new_group_starts_at_the_oldest_retained_event(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(4))
     await harness.deliver()
-    await harness.rows("DELETE FROM inbox WHERE consumer_group = $1", HOTELS_GROUP)
+    await harness.rows("DELETE FROM dockyard.inbox WHERE consumer_group = $1", HOTELS_GROUP)
     await harness.rows("DELETE FROM effects")
     await harness.redis.delete(STREAM_KEY)
     harness.consumers[HOTELS_GROUP] = harness.new_consumer(HOTELS_GROUP)
@@ -177,7 +177,7 @@ async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness
     """
     await harness.send(*numbered_events(9))
     await harness.deliver()
-    await harness.rows("UPDATE outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
+    await harness.rows("UPDATE dockyard.outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
     harness.relay = harness.new_relay()
     await harness.send(*numbered_events(new_events, after=9))
     for _ in range(2):
@@ -190,12 +190,12 @@ async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: Messa
     """Check that no event is skipped when a recreated database meets stale consumer offsets in Redis."""
     await harness.send(*numbered_events(5))
     await harness.deliver()
-    for table in ("outbox_streams", "inbox", "effects"):
+    for table in ("dockyard.outbox_streams", "dockyard.inbox", "effects"):
         await harness.rows(f"DELETE FROM {table}")  # noqa: S608  (a constant)
     harness.relay, harness.consumers = harness.new_relay(), {group: harness.new_consumer(group) for group in GROUPS}
     await harness.send(*numbered_events(6))
     await harness.deliver(HOTELS_GROUP)
-    assert len(await harness.rows("SELECT FROM outbox")) == 6
+    assert len(await harness.rows("SELECT FROM dockyard.outbox")) == 6
     await harness.deliver()
     for group in GROUPS:
         assert await harness.effects(group) == ids(numbered_events(6))

@@ -14,7 +14,7 @@ from tests.tokens import bearer
 REASON = {"justification": "the bug is fixed"}
 EVIDENCE = {**REASON, "evidence": "ticket 7"}
 INSERT_DEAD_LETTERS = """
-    INSERT INTO deferred_messages
+    INSERT INTO dockyard.deferred_messages
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
     SELECT 'some-group', 'trips:trips:0', 1, 'e' || number, 'Test', '', 'o' || number, '', '', '', '?', true
       FROM generate_series(1, 10) AS number
@@ -91,7 +91,7 @@ async def test_skipping_a_dead_letter_logs_it_without_its_payload_and_unblocks_i
 
     assert (action["action_type"], action["operator"], action["evidence"]) == ("skip", "omar", "ticket 7")
     assert await harness.effects() == ["e01", "e03", "e04"]
-    logged = await harness.rows("SELECT message->>'event_id', data FROM message_actions")
+    logged = await harness.rows("SELECT message->>'event_id', data FROM dockyard.message_actions")
     assert [tuple(row) for row in logged] == [("e02", b"")]
 
 

@@ -221,7 +221,7 @@ async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(har
 async def test_a_batch_that_cannot_be_applied_or_deferred_is_read_again(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(2))
     await harness.publish()
-    await harness.rows("ALTER TABLE deferred_messages RENAME TO hidden")
+    await harness.rows("ALTER TABLE dockyard.deferred_messages RENAME TO hidden")
     with pytest.raises(UndefinedTableError):
         await harness.consumers[HOTELS_GROUP].step(0.01)
     await harness.rows("ALTER TABLE hidden RENAME TO deferred_messages")

@@ -15,7 +15,6 @@ import pytest_asyncio
 from redis.asyncio import Redis
 
 from dockyard import Personal, Service, ServiceSettings, Topic, Transaction, UnavailableError
-from dockyard.db.schema import migrate
 from dockyard.erasure.eraser import Eraser
 from dockyard.messaging import Delivery, external_subscriber
 from dockyard.messaging.delivery_queue import DeliveryQueue, FailedDelivery, park_abandoned
@@ -116,7 +115,7 @@ async def test_two_replicas_deliver_each_key_once_and_in_order(system: System) -
         await publish(one, **{f"k{index}": [0, 1, 2, 3, 4] for index in range(20)})
         await system.wait_for(**{f"k{index}": [0, 1, 2, 4] for index in range(20)})
         # A delivery's row is deleted after its function has returned.
-        await until(lambda: system.rows("SELECT FROM deferred_messages HAVING count(*) = 0"))
+        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages HAVING count(*) = 0"))
     assert not any(overlaps)
 
 
@@ -135,7 +134,7 @@ async def test_calls_are_bounded_hold_no_connection_and_continue_the_trace(syste
             await publish(running, a=[1], b=[1], c=[1], d=[1])
         await system.wait_for(a=[1], b=[1], c=[1])
         await publish(running, a=[2])
-        await until(lambda: system.rows("SELECT FROM deferred_messages HAVING count(*) = 5"))
+        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages HAVING count(*) = 5"))
         await system.wait_for(a=[1], b=[1], c=[1])
         release.set()
         await system.wait_for(a=[1, 2], b=[1], c=[1], d=[1])
@@ -192,18 +191,16 @@ async def test_an_erasure_during_an_outage_clears_queued_events_and_dead_letters
     topic = Topic("notes", events=[Moved], publishers=["notes"], subscribers=["notes"])
     service, system.errors = system.declare(deliver, topic), {"all": UnavailableError("down")}
     service.erasure()
-    system.settings = system.settings.model_copy(update={"database_url": await make_database("notes")})
-    await migrate(system.settings.database_url, schema="own", service="notes")
-    async with system.run(service, database_schema="own") as running:
+    async with system.run(service) as running:
         async with service.transaction() as tx:
             for number, key in enumerate(["ada", "ada", "grace"]):
                 tx.publish(topic, Moved(number, f"the street of {key}"), key=key)
-        await until(lambda: system.rows("SELECT FROM own.deferred_messages WHERE parked"))
-        await until(lambda: system.rows("SELECT FROM own.outbox HAVING count(*) = 0"))
+        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE parked"))
+        await until(lambda: system.rows("SELECT FROM dockyard.outbox HAVING count(*) = 0"))
         await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
-        assert "street of ada" not in str(await system.rows("TABLE own.deferred_messages"))
+        assert "street of ada" not in str(await system.rows("TABLE dockyard.deferred_messages"))
         system.errors.clear()
-        await system.rows("UPDATE own.deferred_messages SET parked = false")
+        await system.rows("UPDATE dockyard.deferred_messages SET parked = false")
         await until(has_arrived)
     assert sorted(received, key=lambda item: item[0]) == [
         ("ada", Moved(0, None)),
@@ -260,11 +257,11 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
     async with system.run(service) as running:
         await publish(running, a=[1, 2, 3], b=[1], c=[1], hangs=[1])
         await system.wait_for_attempts(3, "a", "b", "c", "hangs")
-        assert await system.rows("SELECT DISTINCT parked, failures FROM deferred_messages") == [(False, 0)]
-        await until(lambda: system.rows("SELECT FROM outbox HAVING count(*) = 0"))
+        assert await system.rows("SELECT DISTINCT parked, failures FROM dockyard.deferred_messages") == [(False, 0)]
+        await until(lambda: system.rows("SELECT FROM dockyard.outbox HAVING count(*) = 0"))
         await until(shows_lag)
         assert len(handled) == 6
-        assert await system.rows("SELECT FROM deferred_messages WHERE error LIKE '%secret%'") == []
+        assert await system.rows("SELECT FROM dockyard.deferred_messages WHERE error LIKE '%secret%'") == []
         system.errors.clear()
         await system.wait_for(a=[1, 2, 3], b=[1], c=[1], hangs=[1])
 
@@ -279,7 +276,7 @@ async def test_a_poison_event_blocks_only_its_key_and_keeps_its_id_when_retried(
 
     async with system.run(service) as running:
         await publish(running, a=[1, 2], b=[1, 2, 3])
-        await until(lambda: system.rows("SELECT FROM deferred_messages WHERE parked"))
+        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE parked"))
         await system.wait_for(b=[1, 2, 3])
         (letter,) = (await running.admin_http.get("/v1/messages?state=dead-lettered")).json()["messages"]
         assert (letter["consumer_group"], letter["error"]) == (GROUP, "ValueError: poison")
@@ -305,10 +302,10 @@ async def test_a_key_that_is_down_for_a_day_while_others_work_becomes_a_dead_let
             monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", key_outage_seconds)
             monkeypatch.setattr(external_subscriber, "RECOVERY_SECONDS", recovery_seconds)
             await system.wait_for_attempts(len(system.attempts) + 1, "a")
-            assert await system.rows("SELECT max(failures) FROM deferred_messages") == [(0,)]
+            assert await system.rows("SELECT max(failures) FROM dockyard.deferred_messages") == [(0,)]
         monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
-        await system.rows("UPDATE deferred_messages SET failures = 4")
-        await until(lambda: system.rows("SELECT FROM deferred_messages WHERE parked"))
+        await system.rows("UPDATE dockyard.deferred_messages SET failures = 4")
+        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE parked"))
 
 
 async def test_an_event_of_a_newer_release_waits_for_it(system: System) -> None:
@@ -323,8 +320,10 @@ async def test_an_event_of_a_newer_release_waits_for_it(system: System) -> None:
     publisher.publishes(NOTES)
     async with system.run(publisher) as running, system.run(old):
         await publish(running, a=[1])
-        await until(lambda: system.rows("SELECT FROM deferred_messages WHERE failing_since < now() AND failures = 0"))
-    await system.rows("UPDATE deferred_messages SET leased_until = NULL")
+        await until(
+            lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE failing_since < now() AND failures = 0")
+        )
+    await system.rows("UPDATE dockyard.deferred_messages SET leased_until = NULL")
     async with system.run(system.declare()):
         await system.wait_for(a=[1])
 
@@ -348,7 +347,7 @@ async def test_a_new_lease_fences_the_former_owner(system: System) -> None:
     async with stopped_in_a_call(system) as idle:
         queue = DeliveryQueue(idle.context.database, GROUP)
         assert (await queue.scan("", 10)).due_ids == []
-        await system.rows("UPDATE deferred_messages SET leased_until = now() WHERE leased_until IS NOT NULL")
+        await system.rows("UPDATE dockyard.deferred_messages SET leased_until = now() WHERE leased_until IS NOT NULL")
         due_ids = (await queue.scan("", 10)).due_ids
         (former,) = await queue.lease(due_ids, 0)
         assert len(await queue.lease(due_ids, 600)) == 1
@@ -357,7 +356,7 @@ async def test_a_new_lease_fences_the_former_owner(system: System) -> None:
         await queue.record_failures([FailedDelivery(former, "late", counts=True, delay_seconds=0)])
         scan = await queue.scan("", 10)
         assert (scan.due_ids, scan.wait_seconds < math.inf) == ([], True)
-    await system.rows("UPDATE deferred_messages SET leased_until = NULL")
+    await system.rows("UPDATE dockyard.deferred_messages SET leased_until = NULL")
     async with system.run(system.declare()):
         await system.wait_for(a=[1, 1, 2])
     assert system.attempts[0].id == system.attempts[1].id != system.attempts[2].id
@@ -368,14 +367,14 @@ async def test_the_messages_of_a_removed_subscriber_become_dead_letters_after_th
 ) -> None:
     async with stopped_in_a_call(system) as idle:
         database = idle.context.database
-        await system.rows("UPDATE deferred_messages SET deferred_at = now() - interval '1 hour'")
+        await system.rows("UPDATE dockyard.deferred_messages SET deferred_at = now() - interval '1 hour'")
         assert await park_abandoned(database, []) == 0  # A replica of another release has a lease.
-        await system.rows("UPDATE deferred_messages SET leased_until = deferred_at")
+        await system.rows("UPDATE dockyard.deferred_messages SET leased_until = deferred_at")
         assert await park_abandoned(database, [GROUP]) == 0
-        assert await system.rows("SELECT parked FROM deferred_messages") == [(False,), (False,)]
+        assert await system.rows("SELECT parked FROM dockyard.deferred_messages") == [(False,), (False,)]
     monkeypatch.setattr(external_subscriber, "ABANDONED_CHECK_INTERVAL_SECONDS", 0.01)
     async with system.run(Service("notes")):
-        await until(lambda: system.rows("SELECT FROM deferred_messages HAVING bool_and(parked)"))
+        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages HAVING bool_and(parked)"))
 
 
 def test_a_renamed_subscriber_is_an_incompatible_change() -> None:

@@ -50,7 +50,7 @@ async def test_keys_of_the_wrong_type_do_not_stop_the_publisher(harness: Messagi
 async def test_a_true_offset_reveals_a_restored_publisher_after_redis_was_emptied(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(9))
     await harness.deliver()
-    await harness.rows("UPDATE outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
+    await harness.rows("UPDATE dockyard.outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
     await harness.redis.flushdb()
     harness.relay = harness.new_relay()
     await harness.send(*numbered_events(2, after=9))

@@ -11,7 +11,7 @@ from tests.integration.messaging.harness import FLIGHTS_GROUP, HOTELS_GROUP, Mes
 from tests.server_processes import NAMESPACE
 
 HOUR = 3600
-BACKDATE_SQL = "UPDATE {} SET {} = now() - interval '1 hour'"
+BACKDATE_SQL = "UPDATE dockyard.{} SET {} = now() - interval '1 hour'"
 
 
 def lag_seconds(component: str) -> float:

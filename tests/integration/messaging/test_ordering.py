@@ -82,11 +82,11 @@ async def test_concurrent_numbering_has_no_gaps_or_duplicates(harness: Messaging
 
     async def assign_numbers() -> None:
         async with writer_connection(harness) as connection:
-            while await connection.fetchval("SELECT assign_outbox_numbers(7)"):
+            while await connection.fetchval("SELECT dockyard.assign_outbox_numbers(7)"):
                 pass
 
     async with asyncio.TaskGroup() as group:
         for _ in range(4):
             group.create_task(assign_numbers())
-    rows = await harness.rows("SELECT number, event_id FROM outbox ORDER BY number")
+    rows = await harness.rows("SELECT number, event_id FROM dockyard.outbox ORDER BY number")
     assert [tuple(row) for row in rows] == list(enumerate(ids(numbered_events(300)), start=1))

@@ -141,7 +141,9 @@ async def test_an_event_that_breaks_the_filter_becomes_a_dead_letter(system: Sys
     async with system.running():
         await system.publish(("a", TripConfirmed(number=0)), ("b", TripConfirmed(number=1)))
         await system.wait_for(1)
-        await until(lambda: query(system.hotels, "SELECT 1 FROM deferred_messages WHERE parked AND subject = 'a'"))
+        await until(
+            lambda: query(system.hotels, "SELECT 1 FROM dockyard.deferred_messages WHERE parked AND subject = 'a'")
+        )
     assert system.committed == [("b", TripConfirmed(number=1))]
 
 
@@ -200,7 +202,7 @@ async def test_events_of_a_topic_without_subscribers_are_purged(system: System) 
     async with system.running():
         async with system.trips.transaction() as tx:
             tx.publish(AUDIT, TripConfirmed(number=1), key="a")
-        await until(lambda: query(system.trips, "SELECT 1 WHERE NOT EXISTS (SELECT FROM outbox)"))
+        await until(lambda: query(system.trips, "SELECT 1 WHERE NOT EXISTS (SELECT FROM dockyard.outbox)"))
 
 
 async def test_publishing_reports_what_is_undeclared(system: System) -> None:
@@ -273,4 +275,4 @@ async def test_handler_error_that_postgres_cannot_store_does_not_block_other_eve
     async with system.running():
         await system.publish(*((key, TripConfirmed(number=1)) for key in (*errors, "healthy")))
         await system.wait_for(1)
-        await until(lambda: query(system.hotels, "SELECT 1 FROM deferred_messages HAVING count(*) = 2"))
+        await until(lambda: query(system.hotels, "SELECT 1 FROM dockyard.deferred_messages HAVING count(*) = 2"))

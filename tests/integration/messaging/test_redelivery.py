@@ -49,11 +49,11 @@ async def test_deferred_messages_of_a_subject_are_applied_in_order(harness: Mess
     await harness.send(*numbered_events(3))
     await harness.deliver(HOTELS_GROUP)
     harness.poison = set()
-    await harness.rows("UPDATE deferred_messages SET parked = false")
+    await harness.rows("UPDATE dockyard.deferred_messages SET parked = false")
     await harness.send(*numbered_events(2, after=3))
     await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(5))
-    assert await harness.rows("SELECT FROM deferred_messages") == []
+    assert await harness.rows("SELECT FROM dockyard.deferred_messages") == []
 
 
 async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: MessagingHarness) -> None:

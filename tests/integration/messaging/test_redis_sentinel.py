@@ -133,7 +133,9 @@ async def test_a_service_has_the_same_rights_after_a_failover(
             harness.clock.advance(RECONCILE_INTERVAL_SECONDS)
             with suppress(UnavailableError, exceptions.RedisError):
                 await relay.step()
-                return await harness.redis.xlen(stream_key("trip_1")) == 0 and not await harness.rows("TABLE outbox")
+                return await harness.redis.xlen(stream_key("trip_1")) == 0 and not await harness.rows(
+                    "TABLE dockyard.outbox"
+                )
             return False
 
         async def is_replicated() -> bool:

@@ -14,7 +14,7 @@ STREAM_KEY = stream_key("trip_1")
 
 async def count_copies(harness: MessagingHarness) -> tuple[int, int]:
     """Return the number of entries in Redis and of rows in the outbox."""
-    return await harness.redis.xlen(STREAM_KEY), len(await harness.rows("SELECT FROM outbox"))
+    return await harness.redis.xlen(STREAM_KEY), len(await harness.rows("SELECT FROM dockyard.outbox"))
 
 
 async def test_an_idle_stream_keeps_only_what_a_group_has_not_read(harness: MessagingHarness) -> None:
@@ -78,9 +78,9 @@ async def test_an_empty_stream_still_reveals_a_restored_publisher(harness: Messa
     await harness.send(*numbered_events(4))
     await harness.deliver()
     assert await count_copies(harness) == (0, 0)
-    await harness.rows("UPDATE outbox_streams SET last_number = 1, consumed_up_to = 1 WHERE last_number = 4")
+    await harness.rows("UPDATE dockyard.outbox_streams SET last_number = 1, consumed_up_to = 1 WHERE last_number = 4")
     await harness.send(*numbered_events(5, after=4))
-    await harness.rows("SELECT assign_outbox_numbers(100)")
+    await harness.rows("SELECT dockyard.assign_outbox_numbers(100)")
     harness.relay = harness.new_relay()
     for _ in range(2):
         await harness.deliver()

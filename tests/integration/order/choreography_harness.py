@@ -9,8 +9,8 @@ from tests.event_delivery import KeyedEvent, deliver, delivering, read_outbox
 from tests.integration.order.harness import OrderHarness
 
 EXPIRE_DEADLINES = """
-    WITH expired AS (UPDATE tracked_choreographies SET deadline_at = now() WHERE transaction_id = ANY($1))
-    UPDATE durable_timers SET due_at = now() WHERE key = ANY($1)
+    WITH expired AS (UPDATE dockyard.tracked_choreographies SET deadline_at = now() WHERE transaction_id = ANY($1))
+    UPDATE dockyard.durable_timers SET due_at = now() WHERE key = ANY($1)
 """
 
 
@@ -51,13 +51,13 @@ async def handle_stalled(orders: OrderHarness) -> int:
 
 async def checkout_state(orders: OrderHarness, order_id: str) -> str:
     """Return the stage and the last event of an order's choreographed checkout, or "none" if it has none."""
-    query = "SELECT status, last_event FROM tracked_choreographies WHERE transaction_id = $1"
+    query = "SELECT status, last_event FROM dockyard.tracked_choreographies WHERE transaction_id = $1"
     rows = await orders.rows(query, order_id)
     return " ".join(rows[0]).strip() if rows else "none"
 
 
 async def checkout_log(orders: OrderHarness, order_id: str) -> list[str]:
-    query = "SELECT event, detail FROM choreography_events WHERE transaction_id = $1 ORDER BY number"
+    query = "SELECT event, detail FROM dockyard.choreography_events WHERE transaction_id = $1 ORDER BY number"
     return [" ".join(row).strip() for row in await orders.rows(query, order_id)]
 
 

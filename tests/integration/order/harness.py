@@ -94,7 +94,7 @@ class OrderHarness:
     async def append_unknown_event(self, order_id: str) -> None:
         """Append an event of an unknown type to a new order's stream, as a newer release might."""
         await self.rows(
-            "INSERT INTO events (stream_id, stream_type, version, type, data, traceparent, recorded_at)"
+            "INSERT INTO dockyard.events (stream_id, stream_type, version, type, data, traceparent, recorded_at)"
             " VALUES ($1, 'Order', 2, 'OrderTeleported', '{}', '', now())",
             order_id,
         )
@@ -112,8 +112,8 @@ class OrderHarness:
 
     async def wait_for_order_id(self) -> str:
         """Wait until the test's single order has been stored, and return its id."""
-        await until(lambda: self.rows("SELECT FROM event_streams"))
-        ((order_id,),) = await self.rows("SELECT stream_id FROM event_streams")
+        await until(lambda: self.rows("SELECT FROM dockyard.event_streams"))
+        ((order_id,),) = await self.rows("SELECT stream_id FROM dockyard.event_streams")
         return str(order_id)
 
     async def wait_for_lock_waiter(self) -> None:

@@ -250,7 +250,7 @@ async def test_participants_keep_their_records_of_unfinished_checkouts(operator:
     )
     await consume(orders, shipment_booked(finished))
     await orders.project()
-    await orders.rows("UPDATE tracked_choreographies SET last_progress_at = now() - interval '91 days'")
+    await orders.rows("UPDATE dockyard.tracked_choreographies SET last_progress_at = now() - interval '91 days'")
 
     outcomes = orders.package.saga.sagas._running().outcomes
     assert await outcomes.list_ended([*unfinished, finished]) == [finished]
@@ -272,7 +272,7 @@ async def test_timeline_follows_a_choreography_until_it_is_purged(operator: Oper
         *("published CheckoutAborted", "received StockReturned", "OrderCancelled"),
     }
 
-    await orders.rows("DELETE FROM tracked_choreographies")
+    await orders.rows("DELETE FROM dockyard.tracked_choreographies")
 
     assert await operator.descriptions(order_id) == [
         "OrderPlaced",
@@ -326,7 +326,9 @@ async def test_a_customer_sees_no_notes_of_an_operator(operator: Operator, mode:
         ]
         for seq, entry in enumerate(log, start=1):
             encoded = msgspec.json.encode(entry).decode()
-            await operator.orders.rows("INSERT INTO saga_log VALUES ($1, $2, now(), $3)", order_id, seq, encoded)
+            await operator.orders.rows(
+                "INSERT INTO dockyard.saga_log VALUES ($1, $2, now(), $3)", order_id, seq, encoded
+            )
     assert await operator.act("close", order_id, evidence="refunded to grace", force=True, **notes) == "closed-rejected"
 
     async with open_api(operator.orders) as api:

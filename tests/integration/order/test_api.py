@@ -152,7 +152,7 @@ async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -
             await place_over_grpc(channel, "grace")
         assert error.value.retry_after_seconds
         async with open_orders(url, second=True) as orders:
-            assert len(await orders.rows("SELECT DISTINCT stream_id FROM events")) == 2
+            assert len(await orders.rows("SELECT DISTINCT stream_id FROM dockyard.events")) == 2
 
 
 async def test_overload_sheds_lists_and_timelines_but_not_single_orders(

@@ -28,7 +28,7 @@ from tests.integration.order.harness import OrderHarness
 
 
 async def saga_names(orders: OrderHarness) -> list[str]:
-    return [name for (name,) in await orders.rows("SELECT saga FROM sagas")]
+    return [name for (name,) in await orders.rows("SELECT saga FROM dockyard.sagas")]
 
 
 async def test_a_choreographed_order_publishes_what_its_participants_need(orders: OrderHarness) -> None:

@@ -23,22 +23,22 @@ from tests.integration.order.harness import TRACEPARENT, OrderHarness
 
 INSERT_CHECKOUT = """
     WITH checkout AS (
-        INSERT INTO tracked_choreographies
+        INSERT INTO dockyard.tracked_choreographies
                (kind, transaction_id, status, parked_reason, traceparent, started_at, deadline_at, last_progress_at)
         VALUES ('choreographed', $1, $2::text, CASE $2 WHEN 'parked' THEN 'stalled' ELSE '' END, '', now(), now(),
                 now() - make_interval(days => $3)))
-    INSERT INTO choreography_events (transaction_id, at, event, detail) VALUES ($1, now(), 'StockDeducted', '')
+    INSERT INTO dockyard.choreography_events (transaction_id, at, event, detail) VALUES ($1, now(), 'StockDeducted', '')
 """
 
 
 async def deadline_seconds(orders: OrderHarness) -> float:
-    query = "SELECT extract(epoch FROM deadline_at - last_progress_at) FROM tracked_choreographies"
+    query = "SELECT extract(epoch FROM deadline_at - last_progress_at) FROM dockyard.tracked_choreographies"
     ((seconds,),) = await orders.rows(query)
     return float(seconds)
 
 
 async def parked_reason(orders: OrderHarness, order_id: str) -> str:
-    query = "SELECT parked_reason FROM tracked_choreographies WHERE transaction_id = $1"
+    query = "SELECT parked_reason FROM dockyard.tracked_choreographies WHERE transaction_id = $1"
     ((reason,),) = await orders.rows(query, order_id)
     return str(reason)
 
@@ -54,7 +54,7 @@ async def test_a_stalled_checkout_is_aborted_once_in_its_own_trace(orders: Order
     await stall(orders, order_id)
     assert await published_aborts(orders) == [(order_id, "checkout-timed-out")]
     assert await checkout_state(orders, order_id) == "aborted CheckoutAborted"
-    ((traceparent,),) = await orders.rows("SELECT traceparent FROM outbox WHERE topic = 'checkouts'")
+    ((traceparent,),) = await orders.rows("SELECT traceparent FROM dockyard.outbox WHERE topic = 'checkouts'")
     assert traceparent.split("-")[1] == TRACEPARENT.split("-")[1]
     # Compensation gets a longer deadline, so that an unavailable participant has time to recover.
     assert (await handle_stalled(orders), await deadline_seconds(orders)) == (0, 300)
@@ -89,7 +89,7 @@ async def test_checkouts_that_cannot_be_aborted_are_parked_without_blocking_othe
     await orders.append_unknown_event(unreadable)
     await consume(orders, shipment_booked(confirmed))
     async with orders.service.transaction() as tx:
-        await orders.rows("DELETE FROM tracked_choreographies WHERE transaction_id = $1", confirmed)
+        await orders.rows("DELETE FROM dockyard.tracked_choreographies WHERE transaction_id = $1", confirmed)
         orders.package.choreography.checkouts.start(tx, confirmed)
     await stall(orders, unreadable, confirmed, healthy)
     assert await checkout_state(orders, healthy) == "aborted CheckoutAborted"
@@ -122,7 +122,7 @@ async def test_only_checkouts_that_ended_before_the_retention_period_are_purged(
         await orders.rows(INSERT_CHECKOUT, order_id, status, days)
     assert await orders.service.context.get(start_maintenance).run_once() == 1
     for query in (
-        "SELECT transaction_id FROM tracked_choreographies",
-        "SELECT transaction_id FROM choreography_events",
+        "SELECT transaction_id FROM dockyard.tracked_choreographies",
+        "SELECT transaction_id FROM dockyard.choreography_events",
     ):
         assert {order_id for (order_id,) in await orders.rows(query)} == {recently_ended, old_parked}

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from datetime import timedelta
 
 import pytest
+from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
 from prometheus_client import REGISTRY
 
 from dockyard import DockyardError
@@ -46,7 +47,7 @@ async def test_concurrent_orders_on_two_replicas_stop_exactly_at_the_limit(order
     async with open_orders(orders.url, second=True, **DEFAULT_ORDER_LIMITS) as replica:
         outcomes = await together(*(one.place(mode) for mode in COORDINATIONS * 3 for one in (orders, replica)))
     assert sorted(map(describe, outcomes)) == ["done"] * 5 + [UNFINISHED] * 25
-    assert len(await orders.rows("SELECT FROM event_streams")) == 5
+    assert len(await orders.rows("SELECT FROM dockyard.event_streams")) == 5
 
 
 async def test_a_refused_order_does_not_disturb_its_group(orders: OrderHarness) -> None:

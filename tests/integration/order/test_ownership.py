@@ -182,7 +182,7 @@ async def test_only_products_are_read_without_a_token(api: OrderApi) -> None:
 
 async def test_only_staff_see_the_text_of_internal_errors(orders: OrderHarness, api: OrderApi) -> None:
     error, parked, rejected = "cannot connect to db7.internal", await orders.place(), await orders.place()
-    park = "UPDATE tracked_choreographies SET status = 'parked', parked_reason = $2 WHERE transaction_id = $1"
+    park = "UPDATE dockyard.tracked_choreographies SET status = 'parked', parked_reason = $2 WHERE transaction_id = $1"
     await orders.rows(park, parked, error)
     async with orders.service.transaction() as tx:
         order = await tx.load(Order, rejected)

@@ -26,7 +26,7 @@ async def test_an_expired_key_is_kept_until_its_order_is_decided(orders: OrderHa
     await orders.confirm(decided.id)
     await orders.project()
     unprojected = await place("unprojected")
-    await orders.rows("UPDATE barrier SET created_at = created_at - interval '8 days'")
+    await orders.rows("UPDATE dockyard.barrier SET created_at = created_at - interval '8 days'")
 
     assert await purge.run_once() == 1
     assert [(await place(key)).id for key in ("pending", "unprojected")] == [pending.id, unprojected.id]

@@ -147,7 +147,7 @@ async def test_quarantined_order_is_read_from_its_events(orders: OrderHarness, c
     order_id = (await client.place("key")).order_id
     await orders.project()
     await orders.rows(
-        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)"
+        "INSERT INTO dockyard.quarantined_streams (projection, stream_id, reason, retry_at)"
         " VALUES ('order_view', $1, 'a bug', now() + interval '1 day')",
         order_id,
     )
@@ -183,7 +183,7 @@ async def test_cancel_key_cannot_be_reused_for_another_order(orders: OrderHarnes
 @asynccontextmanager
 async def blocked_order(orders: OrderHarness, client: OrderClient, wait_seconds: int = 0) -> AsyncIterator[None]:
     """Keep a request to place an order in flight during the block, and check that it then succeeds."""
-    async with asyncio.TaskGroup() as group, open_transaction(orders.url, "LOCK TABLE event_streams"):
+    async with asyncio.TaskGroup() as group, open_transaction(orders.url, "LOCK TABLE dockyard.event_streams"):
         request = group.create_task(client.place("key", wait_seconds))
         await orders.wait_for_lock_waiter()
         yield
@@ -218,7 +218,7 @@ async def test_read_model_equals_the_events_before_and_after_a_rebuild(orders: O
     await orders.project()
     replayed = [OrderOut.model_validate(await orders.repository.get(order_id)) for order_id in reversed(order_ids)]
     assert [order.status for order in replayed] == ["rejected", "pending", "cancelled", "shipped"]
-    assert await orders.rows("SELECT stream_id FROM snapshots") == [(cancelled,)]
+    assert await orders.rows("SELECT stream_id FROM dockyard.snapshots") == [(cancelled,)]
 
     first = (await api.rest.client.get("/v1/orders", params={"page_size": 3})).json()
     await orders.rows("DELETE FROM order_view")
@@ -234,7 +234,8 @@ async def test_version_1_of_cancel_rejected_is_still_readable(orders: OrderHarne
     await orders.confirm(order_id)
     await orders.cancel(order_id)
     await orders.rows(
-        "INSERT INTO events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)"
+        "INSERT INTO dockyard.events"
+        " (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)"
         " VALUES ($1, 'Order', 4, 'CancelRejected', 1, $2, '', now())",
         order_id,
         '{"reason": "already-dispatched", "at": "2026-01-31T12:00:00Z"}',

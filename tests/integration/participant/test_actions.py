@@ -84,7 +84,7 @@ async def test_each_completion_calls_the_right_handler_once(
 
     assert await phases(hotels) == expected
     assert await free(hotels) == [10 if UNDO in operations else 8, 10]
-    assert await hotels.rows("SELECT step FROM holds") == []
+    assert await hotels.rows("SELECT step FROM dockyard.holds") == []
     assert await hotels.rows("SELECT gid FROM pg_prepared_xacts WHERE database = current_database()") == []
 
 
@@ -101,7 +101,7 @@ async def test_hold_can_still_end_after_its_handler_has_rejected(
     await hotels.execute(RESERVE, "t1", None, operation, mode=HOLD)
 
     assert await phases(hotels) == ["try", phase]
-    assert await hotels.rows("SELECT FROM holds") == []
+    assert await hotels.rows("SELECT FROM dockyard.holds") == []
 
 
 async def test_confirm_without_an_action_is_rejected(hotels: RunningService) -> None:

@@ -48,7 +48,7 @@ from tests.waiting import until
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode
 AGE_FAILURES = """
-    UPDATE external_calls SET failing_since = failing_since - $1::interval, leased_until = leased_until - $1,
+    UPDATE dockyard.external_calls SET failing_since = failing_since - $1::interval, leased_until = leased_until - $1,
            attempted_at = attempted_at - $1
 """
 
@@ -98,8 +98,8 @@ class Replica:
     async def leftovers(self) -> list[str]:
         """Return the kind of each record that must not outlive its transaction."""
         rows = await self.running.rows(
-            "SELECT 'call' FROM external_calls UNION ALL SELECT 'hold' FROM holds"
-            " UNION ALL SELECT 'event' FROM deferred_events"
+            "SELECT 'call' FROM dockyard.external_calls UNION ALL SELECT 'hold' FROM dockyard.holds"
+            " UNION ALL SELECT 'event' FROM dockyard.deferred_events"
             " UNION ALL SELECT 'prepared' FROM pg_prepared_xacts WHERE database = current_database()"
         )
         return [kind for (kind,) in rows]
@@ -359,7 +359,7 @@ async def test_two_replicas_repeat_one_call_and_record_it_once(url: str, consula
         await visas.wait_for_calls("apply", "apply")
         # Both wait for the step, so the second has begun its statement before the first records the result.
         async with visas.running.context.unit() as unit:
-            await unit.connection.run("SELECT FROM barrier FOR UPDATE")
+            await unit.connection.run("SELECT FROM dockyard.barrier FOR UPDATE")
             consulate.gate.set()
             await until(lambda: visas.running.rows(TWO_LOCK_WAITERS))
         assert list(await sends) == ["done", "done"]
@@ -415,7 +415,7 @@ async def test_recovery_skips_recent_calls_and_continues_after_a_failing_one(url
         await visas.apply.recover()
         assert consulate.statuses == {}
         await visas.running.rows(
-            "UPDATE external_calls SET created_at = now() - interval '601 s', leased_until = now()"
+            "UPDATE dockyard.external_calls SET created_at = now() - interval '601 s', leased_until = now()"
         )
         consulate.errors_before.append(ZeroDivisionError())
         await visas.apply.recover()
@@ -448,7 +448,7 @@ async def test_an_expired_hold_is_resolved_through_the_coordinator(
         await visas.apply.recover()
     else:
         await visas.send(DO, mode)
-    await visas.running.rows("UPDATE holds SET expires_at = now() - interval '1 s'")
+    await visas.running.rows("UPDATE dockyard.holds SET expires_at = now() - interval '1 s'")
     runtime = visas.running.context.get(ParticipantRuntime)
     runtime.context.get(CoordinatorDirectory).add("trips", FixedCoordinator(outcome))
     async with asyncio.TaskGroup() as tasks:
@@ -495,9 +495,9 @@ async def test_recovery_publishes_each_result_event_once(visas: Replica, name: s
 
 async def test_a_result_and_its_event_commit_together(visas: Replica) -> None:
     await deliver(visas.running.service, TRIPS, ("t1", Application()))
-    await visas.running.rows("ALTER TABLE outbox ADD CONSTRAINT no_events CHECK (false)")
+    await visas.running.rows("ALTER TABLE dockyard.outbox ADD CONSTRAINT no_events CHECK (false)")
     await visas.apply.recover()
     assert (await visas.journal(), await visas.leftovers()) == (["applying"], ["call", "event"])
-    await visas.running.rows("ALTER TABLE outbox DROP CONSTRAINT no_events")
+    await visas.running.rows("ALTER TABLE dockyard.outbox DROP CONSTRAINT no_events")
     await visas.apply.recover()
     assert (await visas.published(), visas.consulate.statuses) == (["ada-t1"], {"issued": 1})

@@ -21,11 +21,11 @@ from tests.running_service import RunningService, run_service
 from tests.waiting import until
 
 HOLD, PREPARE = ExecutionMode.RESERVE, ExecutionMode.PREPARE
-EXPIRE_HOLDS = "UPDATE holds SET expires_at = now() - interval '1 s'"
+EXPIRE_HOLDS = "UPDATE dockyard.holds SET expires_at = now() - interval '1 s'"
 SELECT_PHASES = "SELECT transaction_id, phase FROM journal ORDER BY transaction_id, number"
 # More than one page of holds, which expired first and whose ids sort first.
 INSERT_STUCK_HOLDS = """
-    INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+    INSERT INTO dockyard.holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
     SELECT 'stuck-' || number, 'reserve', 'reserve', 'trips', 'reserve', '', '', now() - interval '1 h'
       FROM generate_series(1, 120) AS number
 """
@@ -93,7 +93,8 @@ async def test_hold_timeout_comes_from_the_command_or_the_settings(hotels: Runni
     await hotels.execute(RESERVE, "t2", Rooms(), mode=HOLD)
 
     timeouts = await hotels.rows(
-        "SELECT floor(extract(epoch FROM expires_at - created_at) / 60) FROM holds JOIN barrier USING (transaction_id)"
+        "SELECT floor(extract(epoch FROM expires_at - created_at) / 60)"
+        " FROM dockyard.holds JOIN dockyard.barrier USING (transaction_id)"
         " ORDER BY transaction_id"
     )
     assert timeouts == [(120,), (1,)]
@@ -109,7 +110,7 @@ async def test_hold_of_a_prepared_transaction_that_ended_before_a_crash_is_remov
     await hotels.rows(EXPIRE_HOLDS)
 
     assert await poll(hotels, PREPARE, outcome) == ["t1"]
-    assert await hotels.rows("SELECT FROM holds") == []
+    assert await hotels.rows("SELECT FROM dockyard.holds") == []
 
 
 async def test_each_hold_is_resolved_by_its_own_coordinator_while_others_are_down(hotels_url: str) -> None:
@@ -124,7 +125,7 @@ async def test_each_hold_is_resolved_by_its_own_coordinator_while_others_are_dow
                     await hotels.execute(RESERVE, name, Rooms(), mode=HOLD, coordinator=coordinator, hold_timeout_ms=1)
 
                 async def are_resolved() -> bool:
-                    return not await hotels.rows("SELECT FROM holds WHERE coordinator = 'trips'")
+                    return not await hotels.rows("SELECT FROM dockyard.holds WHERE coordinator = 'trips'")
 
                 await until(are_resolved)
                 completions = [row for row in await hotels.rows(SELECT_PHASES) if row[1] != "try"]

@@ -47,7 +47,9 @@ async def keep_failing(visas: Replica, error: Exception, attempts: int = ATTEMPT
 
 
 async def age_keys(visas: Replica, hours: float) -> None:
-    statement = "UPDATE external_calls SET first_attempted_at = first_attempted_at - $1::interval, leased_until = now()"
+    statement = """
+        UPDATE dockyard.external_calls SET first_attempted_at = first_attempted_at - $1::interval, leased_until = now()
+    """
     await visas.running.rows(statement, timedelta(hours=hours))
 
 
@@ -176,7 +178,7 @@ async def test_a_call_that_fails_while_others_succeed_is_parked(visas: Replica) 
 
 async def test_a_request_that_cannot_be_decoded_is_parked(visas: Replica) -> None:
     await visas.lose_response()
-    await visas.running.rows("UPDATE external_calls SET argument = 'not JSON'")
+    await visas.running.rows("UPDATE dockyard.external_calls SET argument = 'not JSON'")
     await keep_failing(visas, REFUSED)
     assert len(await list_calls(visas.running)) == 1
 

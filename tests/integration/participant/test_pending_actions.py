@@ -41,7 +41,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 DO, UNDO = Operation.DO, Operation.UNDO
 ADVANCE = """
-    UPDATE external_calls SET pending_since = pending_since - $1::interval, poll_at = poll_at - $1,
+    UPDATE dockyard.external_calls SET pending_since = pending_since - $1::interval, poll_at = poll_at - $1,
            pending_until = pending_until - $1, leased_until = leased_until - $1, attempted_at = attempted_at - $1,
            first_attempted_at = first_attempted_at - $1
 """
@@ -85,7 +85,8 @@ class Replica:
     async def advance(self, duration: timedelta) -> None:
         await self.running.rows(ADVANCE, duration)
         await self.running.rows(
-            "UPDATE coordinator_wakes SET due_at = due_at - $1::interval, expires_at = expires_at - $1", duration
+            "UPDATE dockyard.coordinator_wakes SET due_at = due_at - $1::interval, expires_at = expires_at - $1",
+            duration,
         )
 
     async def count_calls_after(self, duration: timedelta) -> int:
@@ -106,8 +107,8 @@ class Replica:
 
     async def leftovers(self) -> list[str]:
         rows = await self.running.rows(
-            "SELECT operation FROM external_calls UNION ALL SELECT 'wake' FROM coordinator_wakes"
-            " UNION ALL SELECT 'event' FROM deferred_events ORDER BY 1"
+            "SELECT operation FROM dockyard.external_calls UNION ALL SELECT 'wake' FROM dockyard.coordinator_wakes"
+            " UNION ALL SELECT 'event' FROM dockyard.deferred_events ORDER BY 1"
         )
         return [kind for (kind,) in rows]
 
@@ -398,7 +399,7 @@ async def test_an_interruption_at_any_commit_or_call_changes_nothing(
 
     crashes: list[int] = []
     for count in range(1, 20):
-        await visas.running.rows("TRUNCATE barrier, journal")
+        await visas.running.rows("TRUNCATE dockyard.barrier, journal")
         consulate.statuses, consulate.status_after_cancel, visas.coordinator.woken = {}, "issued", []
         arm(",".join([f"visas.{failpoint}"] * count), partial(crash, crashes, count))
         try:

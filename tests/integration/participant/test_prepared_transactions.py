@@ -116,7 +116,7 @@ async def test_deadlock_between_prepare_and_transaction_is_retriable(hotels: Run
             await tx.session.execute(text("SELECT FROM hotels FOR UPDATE"))
             has_locked.set()
             await hotels.wait_for_lock_waiter()
-            await tx.session.execute(text("LOCK TABLE barrier"))
+            await tx.session.execute(text("LOCK TABLE dockyard.barrier"))
 
     async def prepare_and_commit() -> None:
         await has_locked.wait()

@@ -61,7 +61,7 @@ async def send(hotels: RunningService, transaction_id: str, operation: Operation
 
 
 async def age(hotels: RunningService, days: float = RETENTION_DAYS + 1) -> None:
-    await hotels.rows("UPDATE barrier SET created_at = created_at - $1 * interval '1 day'", days)
+    await hotels.rows("UPDATE dockyard.barrier SET created_at = created_at - $1 * interval '1 day'", days)
 
 
 async def purge(hotels: RunningService, *open_ids: str) -> int:
@@ -70,7 +70,7 @@ async def purge(hotels: RunningService, *open_ids: str) -> int:
 
 
 async def stored_ids(hotels: RunningService) -> set[str]:
-    return {transaction_id for (transaction_id,) in await hotels.rows("SELECT transaction_id FROM barrier")}
+    return {transaction_id for (transaction_id,) in await hotels.rows("SELECT transaction_id FROM dockyard.barrier")}
 
 
 async def test_only_old_transactions_that_their_coordinator_has_ended_are_purged(hotels: RunningService) -> None:
@@ -228,7 +228,7 @@ async def backlog(hotels: RunningService) -> list[str]:
     """Add old idempotency records for two and a half purge batches, and return their ids."""
     ids = old_ids(5 * BATCH_SIZE_MAX // 2)
     await hotels.rows(
-        "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by, coordinator)"
+        "INSERT INTO dockyard.barrier (transaction_id, step, operation, fingerprint, inserted_by, coordinator)"
         " SELECT id, 'reserve', operation, '', 'undo', 'trips'"
         "   FROM unnest($1::text[]) AS id CROSS JOIN unnest(ARRAY['do', 'undo']) AS operation",
         ids,
@@ -256,12 +256,12 @@ async def test_unfinished_transactions_do_not_block_the_purge(hotels: RunningSer
 
 
 async def test_transaction_with_a_locked_row_is_skipped_as_a_whole(hotels: RunningService, backlog: list[str]) -> None:
-    lock_action = f"SELECT FROM barrier WHERE transaction_id = '{backlog[0]}' AND operation = 'do' FOR UPDATE"
+    lock_action = f"SELECT FROM dockyard.barrier WHERE transaction_id = '{backlog[0]}' AND operation = 'do' FOR UPDATE"
     async with hotels.locking(lock_action):
         await asyncio.gather(purge(hotels), purge(hotels))
         await purge(hotels)  # The concurrent purges may each have locked a part of one transaction.
 
-    remaining = await hotels.rows("SELECT transaction_id, operation FROM barrier ORDER BY operation")
+    remaining = await hotels.rows("SELECT transaction_id, operation FROM dockyard.barrier ORDER BY operation")
     assert [tuple(row) for row in remaining] == [(backlog[0], "do"), (backlog[0], "undo")]
 
 
@@ -335,16 +335,17 @@ async def test_key_of_a_command_is_purged_although_an_action_has_the_same_key(ho
     await age(hotels, 8)
 
     assert await hotels.context.get(start_key_purge).run_once() == 1
-    assert await hotels.rows("SELECT step FROM barrier") == [("reserve",)]
+    assert await hotels.rows("SELECT step FROM dockyard.barrier") == [("reserve",)]
 
 
 async def test_records_of_an_unfinished_external_call_are_kept(hotels: RunningService) -> None:
     await reserve(Rooms(), key="do")
     await reserve.undo("key:undo")
     await hotels.rows(
-        "INSERT INTO external_calls (transaction_id, step, operation, action, mode, coordinator, hold_timeout_ms,"
+        "INSERT INTO dockyard.external_calls"
+        " (transaction_id, step, operation, action, mode, coordinator, hold_timeout_ms,"
         "                            fingerprint, argument, attempted)"
-        " SELECT transaction_id, step, operation, action, mode, '', 0, '', '', true FROM barrier"
+        " SELECT transaction_id, step, operation, action, mode, '', 0, '', '', true FROM dockyard.barrier"
         "  WHERE inserted_by = operation"
     )
     await age(hotels)
@@ -357,7 +358,7 @@ async def test_records_of_an_unfinished_external_call_are_kept(hotels: RunningSe
 async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(hotels: RunningService) -> None:
     for _ in range(3):  # The rows of each insert share one timestamp.
         await hotels.rows(
-            "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by, action, result)"
+            "INSERT INTO dockyard.barrier (transaction_id, step, operation, fingerprint, inserted_by, action, result)"
             " SELECT 'key:' || gen_random_uuid(), 'reserve', 'do', '', 'do', 'reserve', '{}'"
             "   FROM generate_series(1, $1::int)",
             BATCH_SIZE_MAX,

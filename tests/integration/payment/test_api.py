@@ -98,9 +98,9 @@ async def test_a_charge_is_refunded_after_its_idempotency_record_was_purged(
     payment: PaymentApiClients, psp: httpx.AsyncClient
 ) -> None:
     await post(payment, "/v1/payments", payment_body(transaction_id="t1"))
-    await rows(payment.database_url, "INSERT INTO barrier_purge_watermark VALUES ('t', 't9')")
+    await rows(payment.database_url, "INSERT INTO dockyard.barrier_purge_watermark VALUES ('t', 't9')")
     for key in ("r1", "r2"):
-        await rows(payment.database_url, "DELETE FROM barrier")
+        await rows(payment.database_url, "DELETE FROM dockyard.barrier")
         assert (await post(payment, "/v1/transactions/t1/refund", key=key)).json()["amount"]["minor_units"] == 4900
     assert await provider_net_amounts(psp) == [0]
 
@@ -109,7 +109,7 @@ async def test_the_key_of_a_declined_payment_outlasts_other_keys(payment: Paymen
     """The key is the payment's transaction id, and the payment and the provider both still know it."""
     body = payment_body() | {"card_token": "tok_declined"}
     declined = await post(payment, "/v1/payments", body)
-    await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '89 days'")
+    await rows(payment.database_url, "UPDATE dockyard.barrier SET created_at = now() - interval '89 days'")
     await service.context.get(start_key_purge).run_once()
     await service.context.get(start_action_key_purge).run_once()
 
@@ -120,7 +120,7 @@ async def test_a_purged_key_charges_nothing_again_and_its_payment_can_be_refunde
     payment: PaymentApiClients, psp: httpx.AsyncClient
 ) -> None:
     created = (await post(payment, "/v1/payments", payment_body())).json()
-    await rows(payment.database_url, "UPDATE barrier SET created_at = now() - interval '91 days'")
+    await rows(payment.database_url, "UPDATE dockyard.barrier SET created_at = now() - interval '91 days'")
     assert await service.context.get(start_action_key_purge).run_once() == 1
 
     assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (409, "idempotency-key-expired")
@@ -396,13 +396,13 @@ async def test_a_card_is_stored_only_until_the_provider_has_responded(
     with closed_port() as port:
         async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:
             assert await execute_batch(payment, command) == ["provider-unreachable IN_DOUBT"]
-    assert await rows(database, "SELECT position('tok_ok' IN argument) FROM external_calls") == [(0,)]
+    assert await rows(database, "SELECT position('tok_ok' IN argument) FROM dockyard.external_calls") == [(0,)]
     # The first attempt may have charged the card, so losing the key must not turn into a decline.
     async with serve_payment(database, str(psp.base_url), card_private_keys=generate_key_pair()[0]) as payment:
         assert await execute_batch(payment, command) == ["card-decryption-failed IN_DOUBT"]
     async with serve_payment(database, str(psp.base_url)) as payment:
         assert await execute_batch(payment, command) == ["charged"]
-    assert await rows(database, "SELECT FROM external_calls") == []
+    assert await rows(database, "SELECT FROM dockyard.external_calls") == []
 
 
 async def test_invalid_command_does_not_fail_its_batch(payment: PaymentApiClients) -> None:

@@ -97,7 +97,9 @@ async def test_an_operator_resolves_a_charge_and_its_refund_follows(
         codes = [parse_problem(await post(payment, "/v1/payments", body))[1] for _ in range(6)]
         assert codes == ["provider-rejected"] * 5 + ["call-parked"]
         assert parse_problem(await post(payment, "/v1/transactions/t1/refund"))[1] == "call-parked"
-        assert await rows(database, "SELECT FROM external_calls WHERE position('secret' IN argument) > 0") == []
+        assert (
+            await rows(database, "SELECT FROM dockyard.external_calls WHERE position('secret' IN argument) > 0") == []
+        )
         provider_fault().end()
 
         (call,) = (await admin.get("/v1/messages")).json()["messages"]

@@ -22,14 +22,14 @@ CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int
         (SAGA_BACKLOG, CHOREOGRAPHY_BACKLOG),
         (
             """
-            INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at,
+            INSERT INTO dockyard.sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at,
                                parked_reason)
             VALUES ('ord_1', 'checkout', 1, 'running', '{}', '', now(), now() - interval '50 s', ''),
                    ('ord_2', 'checkout', 1, 'parked', '{}', '', now(), now() - interval '99 s', 'failed'),
                    ('ord_3', 'checkout', 1, 'ended', '{}', '', now(), now() - interval '99 s', '')
             """,
             """
-            INSERT INTO tracked_choreographies
+            INSERT INTO dockyard.tracked_choreographies
                    (transaction_id, kind, traceparent, status, started_at, last_progress_at, deadline_at)
             VALUES ('ord_4', 'choreographed', '', 'running', now(), now(), now() + interval '9 s')
             """,
@@ -41,7 +41,8 @@ CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int
         (HOLDS_BACKLOG, PREPARED_TRANSACTIONS_BACKLOG),
         (
             """
-            INSERT INTO holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
+            INSERT INTO dockyard.holds
+                   (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
             VALUES ('ord_1', 's', 's', 'order', 'reserve', '', '', now() - interval '40 s'),
                    ('ord_2', 's', 's', 'order', 'prepare', '', '', now() - interval '99 s')
             """,
@@ -53,7 +54,7 @@ CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int
         (CALLS_BACKLOG,),
         (
             """
-            INSERT INTO external_calls
+            INSERT INTO dockyard.external_calls
             VALUES ('ord_1', 's', 'do', 's', 'immediate', '', 0, '', 'execute', '', true, now() - interval '60 s')
             """,
         ),

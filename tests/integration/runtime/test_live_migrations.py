@@ -20,9 +20,9 @@ from tests.conftest import DatabaseFactory
 from tests.waiting import until
 
 BLOCK = "with op.get_context().autocommit_block():"
-BUILD_INDEX = "    op.create_index('by_id', 'lamps', ['id'], unique=True, postgresql_concurrently=True)"
+BUILD_INDEX = "    op.execute('CREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS by_id ON lamps (id)')"
 ADD_COLUMN = "op.execute('ALTER TABLE lamps ADD watts int')"
-FAIL = "op.execute('SELECT 1 / 0')"
+TO_CENTS = "op.execute('UPDATE lamps SET price = price * 100')"
 INDEXES = "SELECT array_agg(indisvalid) FROM pg_index WHERE indrelid = 'lamps'::regclass"
 MIGRATORS = "FROM pg_stat_activity WHERE application_name = 'dockyard-migrate' AND datname = current_database()"
 WAITING_MIGRATOR = f"SELECT pid {MIGRATORS} AND wait_event_type = 'Lock'"
@@ -127,7 +127,7 @@ async def test_a_failed_migration_leaves_the_earlier_ones_applied(lamps: Lamps) 
     await lamps.sql.execute("CREATE TYPE stage AS ENUM ('new')")
     first = lamps.write("v2", "v1", """op.execute("ALTER TYPE stage ADD VALUE 'lost'")""", header="oldest_code = 'v2'")
     second = lamps.write("v3", "v2", ADD_COLUMN, BUILD_INDEX.strip())
-    with pytest.raises(StartupError, match=r"v3.py failed .* put that statement in .*autocommit_block"):
+    with pytest.raises(StartupError, match=r"v3.py failed .* move that statement to .*autocommit_block"):
         await lamps.migrate()
 
     for path in (first, second):
@@ -146,108 +146,56 @@ async def test_timeouts_of_the_role_and_of_an_earlier_migration_do_not_apply(lam
     settings = " || ".join(f"current_setting('{name}')" for name in timeouts)
     record = f'op.execute("INSERT INTO seen SELECT {settings}")'
     lamps.write("v2", "v1", "op.execute('CREATE TABLE seen (s text)')", "op.execute('SET statement_timeout = 9000')")
-    lamps.write("v3", "v2", record, BLOCK, f"    {record}", record)
+    lamps.write("v3", "v2", record)
+    lamps.write("v4", "v3", BLOCK, f"    {record}")
+    lamps.write("v5", "v4", record)
 
     await lamps.migrate()
 
     assert [row[0] for row in await lamps.sql.fetch("SELECT s FROM seen")] == ["0020ms", "000", "0020ms"]
 
 
-async def test_a_failed_index_build_is_resumed(lamps: Lamps, caplog: pytest.LogCaptureFixture) -> None:
-    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5), (1, 6); CREATE INDEX old ON lamps (id)")
-    by_price = "    op.execute('CREATE INDEX CONCURRENTLY by_price ON lamps (price)')"
-    drop_old = "    op.drop_index('old', postgresql_concurrently=True)"
-    reflect = "sa.inspect(op.get_bind()).get_columns('lamps')"
-    lamps.write("v2", "v1", reflect, ADD_COLUMN, BLOCK, by_price, drop_old, BUILD_INDEX)
-    for _ in range(2):
-        with pytest.raises(StartupError, match=r"could not create unique .* part of the migration stays committed"):
+async def test_a_failed_block_runs_again_from_the_top(lamps: Lamps) -> None:
+    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5), (1, 6)")
+    by_price = "    op.create_index('by_price', 'lamps', ['price'], postgresql_concurrently=True{})"
+    lamps.write("v2", "v1", '"""A docstring."""', BLOCK, by_price.format(""), BUILD_INDEX)
+    for problem in ("could not create unique index", "already exists.*`if_not_exists=True`"):
+        with pytest.raises(StartupError, match=problem):
             await lamps.migrate()
-    await lamps.sql.execute("DELETE FROM lamps WHERE price = 6")
-    caplog.clear()
 
+    await lamps.sql.execute("DELETE FROM lamps WHERE price = 6")
+    lamps.write("v2", "v1", BLOCK, by_price.format(", if_not_exists=True"), BUILD_INDEX)
     await lamps.migrate()
 
     assert await lamps.sql.fetchval(INDEXES) == [True, True]
-    assert caplog.text.count("already in effect") == 3
-
-
-async def test_schema_changes_that_were_undone_by_hand_are_made_again(lamps: Lamps) -> None:
-    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5), (1, 6)")
-    lamps.write("v2", "v1", ADD_COLUMN, BLOCK, BUILD_INDEX)
-    with pytest.raises(StartupError, match="could not create unique index"):
-        await lamps.migrate()
-    await lamps.sql.execute("DROP INDEX by_id; ALTER TABLE lamps DROP watts; DELETE FROM lamps WHERE price = 6")
-
-    await lamps.migrate()
-
-    await lamps.sql.execute("SELECT watts FROM lamps")
-    assert await lamps.sql.fetchval(INDEXES) == [True]
 
 
 @pytest.mark.parametrize(
-    ("change", "by_hand", "error"),
+    "lines",
     [
-        ("ALTER TABLE t ADD a int, ADD b int", "ALTER TABLE t DROP b", "already exists"),
-        ("ALTER TABLE t ADD a int", "DROP TABLE t", "does not exist"),
+        (TO_CENTS, BLOCK, BUILD_INDEX),
+        (BLOCK, BUILD_INDEX, TO_CENTS),
+        (TO_CENTS, "op.execute('COMMIT')"),
+        (TO_CENTS, "op.get_bind().commit()"),
     ],
 )
-async def test_an_error_that_does_not_prove_a_change_is_not_tolerated(
-    change: str, by_hand: str, error: str, lamps: Lamps
-) -> None:
-    lamps.write("v2", "v1", f"op.execute({change!r})", BLOCK, f"    {FAIL}")
-    with pytest.raises(StartupError, match="division by zero"):
-        await lamps.migrate()
-    await lamps.sql.execute(by_hand)
-
-    with pytest.raises(StartupError, match=error):
-        await lamps.migrate()
-
-
-@pytest.mark.parametrize(
-    ("change", "commit"),
-    [
-        ("update lamps set price=price*100", f"{BLOCK} pass"),
-        ("update lamps set price=price*100", "op.execute('COMMIT')"),
-        ("alter table lamps alter price type bigint using price*100", f"{BLOCK} pass"),
-        ("select to_cents()", f"{BLOCK} pass"),
-    ],
-)
-async def test_a_committed_data_change_is_not_repeated_after_an_edit(change: str, commit: str, lamps: Lamps) -> None:
+async def test_a_migration_that_would_commit_in_part_is_refused(lines: tuple[str, ...], lamps: Lamps) -> None:
     await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5)")
-    await lamps.sql.execute(
-        "CREATE FUNCTION to_cents() RETURNS void AS 'UPDATE lamps SET price = price * 100' LANGUAGE sql"
-    )
-    lamps.write("v2", "v1", f"op.execute({change!r})", commit, FAIL)
-    with pytest.raises(StartupError, match="part of the migration stays committed"):
+    lamps.write("v2", "v1", BLOCK, "    op.execute('SELECT 1')")
+    lamps.write("v3", "v2", *lines)
+
+    with pytest.raises(StartupError, match=r"v3\.py commits before its end, .* a migration of its own"):
         await lamps.migrate()
 
-    lamps.write("v2", "v1", f"op.execute({change.upper()!r})", commit)
-    with pytest.raises(StartupError, match="another run would repeat them"):
-        await lamps.migrate()
-
-    assert await lamps.sql.fetchval("SELECT price FROM lamps") == 500
+    assert (await lamps.sql.fetchval("SELECT price FROM lamps"), await lamps.sql.fetchval(INDEXES)) == (5, None)
 
 
-async def test_data_changes_are_repeated_only_on_request(lamps: Lamps) -> None:
-    insert = "op.get_bind().execute(sa.text('INSERT INTO lamps VALUES (:id)'), {'id': 1})"
-    lamps.write("v2", "v1", insert, BLOCK, "    op.execute('SELECT 1 / 0')")
-    with pytest.raises(StartupError, match="division by zero"):
-        await lamps.migrate()
-
-    lamps.write("v2", "v1", insert)
-    with pytest.raises(StartupError, match="set `is_repeatable = True`"):
-        await lamps.migrate()
-
-    lamps.write("v2", "v1", insert, header="is_repeatable = True")
-    await lamps.migrate()
-    assert await lamps.sql.fetchval("SELECT count(*) FROM lamps") == 2
-
-
-async def test_a_lock_timeout_after_an_autocommit_block_is_retried(
-    lamps: Lamps, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_lock_timeout_repeats_only_its_own_migration(lamps: Lamps, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    lamps.write("v2", "v1", ADD_COLUMN, BLOCK, BUILD_INDEX, "op.execute('ALTER TABLE t ADD note text')")
+    await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5)")
+    lamps.write("v2", "v1", TO_CENTS)
+    lamps.write("v3", "v2", BLOCK, BUILD_INDEX)
+    lamps.write("v4", "v3", TO_CENTS, "op.execute('ALTER TABLE t ADD note text')")
     await lamps.other.execute("BEGIN; LOCK t IN ACCESS SHARE MODE")
 
     async def has_retried() -> bool:
@@ -259,7 +207,7 @@ async def test_a_lock_timeout_after_an_autocommit_block_is_retried(
         await lamps.sql.execute("SELECT FROM t")
         await lamps.other.execute("COMMIT")
 
-    await lamps.sql.execute("SELECT note, watts FROM t, lamps")
+    assert await lamps.sql.fetchval("SELECT price FROM lamps WHERE NOT EXISTS (SELECT note FROM t)") == 50_000
 
 
 async def test_other_migrators_do_not_disturb_an_index_build(lamps: Lamps, caplog: pytest.LogCaptureFixture) -> None:
@@ -284,7 +232,7 @@ async def test_other_migrators_do_not_disturb_an_index_build(lamps: Lamps, caplo
 
 
 async def test_an_index_build_whose_connection_is_lost_is_resumed(lamps: Lamps) -> None:
-    lamps.write("v2", "v1", BLOCK, BUILD_INDEX.replace("unique=True", "if_not_exists=True"))
+    lamps.write("v2", "v1", BLOCK, BUILD_INDEX)
     await lamps.other.execute("BEGIN; INSERT INTO lamps VALUES (1)")
 
     async with asyncio.TaskGroup() as group:

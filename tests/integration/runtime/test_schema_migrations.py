@@ -106,21 +106,25 @@ async def test_framework_tables_have_their_own_history(make_database: DatabaseFa
     assert not await migrate(url)
     await _check(url, None)
 
-    await _execute(url, "UPDATE dockyard_version SET version_num = 'v999'")
+    newer = '{"heads": ["v999"], "applied": ["v1_initial", "v999"], "oldest_code": ["%s"]}'
+    await _execute(url, "UPDATE dockyard.dockyard_version SET version_num = 'v999'")
+    await _execute(url, f"COMMENT ON COLUMN dockyard.dockyard_version.version_num IS '{newer % 'v1_initial'}'")
     await _check(url, None)
-    await _execute(url, "COMMENT ON TABLE dockyard_version IS 'oldest_code=v999'")
+    await _execute(url, f"COMMENT ON COLUMN dockyard.dockyard_version.version_num IS '{newer % 'v999'}'")
     with pytest.raises(SchemaMismatchError, match="framework schema revision v999, which is incompatible"):
         await _check(url, None)
 
 
-async def test_existing_table_with_a_framework_name_is_reported(make_database: DatabaseFactory) -> None:
-    url = await make_database("lamps")
-    await _execute(url, "CREATE TABLE outbox ()")
+async def test_migrations_continue_after_a_restore_without_comments(
+    make_database: DatabaseFactory, tmp_path: Path
+) -> None:
+    url, before = await make_database("lamps"), write_migrations(tmp_path / "before", 2)
+    await migrate(url, before)
+    await _execute(url, "COMMENT ON COLUMN dockyard.alembic_version.version_num IS NULL")
 
-    with pytest.raises(SchemaMismatchError, match=r"a table named outbox.*set DATABASE_SCHEMA"):
-        await migrate(url)
-    with pytest.raises(SchemaMismatchError, match="has a table named inbox"):
-        await find_schema_differences(await make_database("empty"), Table("inbox", MetaData()).metadata, None)
+    await _check(url, before)
+    assert await migrate(url, write_migrations(tmp_path / "after", 3))
+    await _check(url, before)
 
 
 async def test_generated_migrations_create_the_models_tables(make_database: DatabaseFactory, tmp_path: Path) -> None:
@@ -135,7 +139,7 @@ async def test_generated_migrations_create_the_models_tables(make_database: Data
     assert [first.name, second.name] == ["v1_add_lamps.py", "v2_add_colour.py"]
     assert await find_schema_differences(url, lamps.metadata, directory) == []
     assert await migrate(url, directory), "generating and comparing leave the database unchanged"
-    await _execute(url, "SELECT colour FROM lamps; SELECT FROM outbox")
+    await _execute(url, "SELECT colour FROM lamps; SELECT FROM dockyard.outbox")
 
 
 async def test_models_may_name_their_schema(make_database: DatabaseFactory, tmp_path: Path) -> None:
@@ -148,7 +152,7 @@ async def test_models_may_name_their_schema(make_database: DatabaseFactory, tmp_
     await migrate(url, tmp_path)
 
     assert await find_schema_differences(url, metadata, tmp_path) == []
-    await _execute(url, 'SELECT FROM "Lighting".lamps, history.events, events, foreign_tool.notes')
+    await _execute(url, 'SELECT FROM "Lighting".lamps, history.events, dockyard.events, foreign_tool.notes')
 
 
 async def test_a_migration_may_create_the_schema_of_its_role(make_database: DatabaseFactory, tmp_path: Path) -> None:
@@ -266,6 +270,6 @@ async def _execute(url: str, statement: str) -> None:
 async def _revision(url: str) -> str:
     connection = await asyncpg.connect(url)
     try:
-        return str(await connection.fetchval("SELECT version_num FROM alembic_version"))
+        return str(await connection.fetchval("SELECT version_num FROM dockyard.alembic_version"))
     finally:
         await connection.close()

@@ -93,7 +93,7 @@ async def test_staff_cannot_cancel_an_orders_booking_directly(shipping: RunningS
 
 async def test_a_purged_key_books_nothing_again_and_its_booking_can_be_cancelled(shipping: RunningService) -> None:
     shipment = (await shipping.http.post("/v1/shipments", json={"address": ADDRESS}, headers=key("k"))).json()
-    await shipping.rows("DELETE FROM barrier")
+    await shipping.rows("DELETE FROM dockyard.barrier")
 
     again = await shipping.http.post("/v1/shipments", json={"address": ADDRESS}, headers=key("k"))
     assert (again.status_code, again.json()["code"]) == (409, "idempotency-key-expired")

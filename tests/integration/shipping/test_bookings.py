@@ -153,10 +153,10 @@ async def test_check_constraint_prevents_overbooking(shipping: RunningService) -
 
 async def test_booking_is_cancelled_once_after_its_idempotency_records_are_purged(shipping: RunningService) -> None:
     booking = await book(shipping, "t1")
-    await shipping.rows("INSERT INTO barrier_purge_watermark VALUES ('t0', 't9')")
+    await shipping.rows("INSERT INTO dockyard.barrier_purge_watermark VALUES ('t0', 't9')")
     results = []
     for _ in range(2):
-        await shipping.rows("DELETE FROM barrier")
+        await shipping.rows("DELETE FROM dockyard.barrier")
         results.append(await cancel(shipping, "t1"))
 
     assert results == [booking, None]
@@ -165,7 +165,7 @@ async def test_booking_is_cancelled_once_after_its_idempotency_records_are_purge
 
 async def test_compensation_of_another_step_does_not_cancel_an_old_booking(shipping: RunningService) -> None:
     await book(shipping, "t1")
-    await shipping.rows("INSERT INTO barrier_purge_watermark VALUES ('t0', 't9')")
+    await shipping.rows("INSERT INTO dockyard.barrier_purge_watermark VALUES ('t0', 't9')")
 
     assert await cancel(shipping, "t1", step="second-parcel") is None
     assert await status(shipping, "t1") == "booked"

@@ -46,7 +46,7 @@ async def running(replica: Replica, url: str) -> AsyncIterator[RunningService]:
 
 async def fire(running: RunningService) -> int:
     """End all claims and backoffs, and make one attempt at each due timer."""
-    await running.rows("UPDATE durable_timers SET retry_at = NULL")
+    await running.rows("UPDATE dockyard.durable_timers SET retry_at = NULL")
     return await running.context.get(TimerRunner).fire_due()
 
 
@@ -83,7 +83,7 @@ async def test_the_last_change_of_a_key_counts(replica: Replica, running: Runnin
     assert (await audit(running.url), await backlog(running)) == ([InFlight] * 2, (True, 2, 0))
     assert await fire(running) == 2
     assert await sent(running.url) == [("replaced", "other command"), ("replaced", "second")]
-    assert await running.rows("SELECT key FROM durable_timers") == [("postponed",)]
+    assert await running.rows("SELECT key FROM dockyard.durable_timers") == [("postponed",)]
     assert (await audit(running.url), await backlog(running)) == ([], (False, 0, 0))
 
 
@@ -94,7 +94,7 @@ async def test_a_rejection_discards_writes_and_successors_and_ends_the_timer(
         await replica.remind(Reminder("rejected", repeats=1), key="request")
     await replica.schedule("a", "rejected", repeats=1)
     assert await fire(running) == 1
-    assert await sent(running.url) == await running.rows("TABLE durable_timers") == []
+    assert await sent(running.url) == await running.rows("TABLE dockyard.durable_timers") == []
 
 
 async def test_a_mistake_is_refused_where_it_is_made(replica: Replica, running: RunningService) -> None:
@@ -121,7 +121,7 @@ async def test_two_replicas_fire_each_timer_and_its_successors_once(url: str) ->
         run_service(second.service, url, background_tasks=True),
     ):
         await asyncio.gather(*((first, second)[n % 2].schedule(f"{n:02}", repeats=2) for n in range(30)))
-        await until_true(url, "NOT EXISTS (TABLE durable_timers)")
+        await until_true(url, "NOT EXISTS (TABLE dockyard.durable_timers)")
     assert await sent(url) == [(f"{n:02}", "") for n in range(30) for _ in range(3)]
 
 
@@ -152,7 +152,7 @@ async def test_a_crash_neither_loses_nor_doubles_a_timer(
 
     async def has_fired_all() -> bool:
         await fire(running)
-        return not await running.rows("TABLE durable_timers")
+        return not await running.rows("TABLE dockyard.durable_timers")
 
     await until(has_fired_all)
     assert await sent(running.url) == [("a", "")] * 2
@@ -169,7 +169,7 @@ async def test_a_change_that_commits_first_rolls_the_running_handler_back(
         await (replica.schedule("a", days=1) if is_replaced else replica.cancel("a"))
         replica.released.set()
     assert await sent(running.url) == []
-    assert await running.rows("SELECT due_at > now(), error FROM durable_timers") == [(True, "")] * is_replaced
+    assert await running.rows("SELECT due_at > now(), error FROM dockyard.durable_timers") == [(True, "")] * is_replaced
 
 
 async def test_a_cancellation_that_loses_deletes_the_successor(replica: Replica, running: RunningService) -> None:
@@ -189,7 +189,7 @@ async def test_a_cancellation_that_loses_deletes_the_successor(replica: Replica,
         await until_true(running.url, f"{waiters} = 1")
         group.create_task(replica.cancel("a"))
         await until_true(running.url, f"{waiters} = 2")
-    assert (await sent(running.url), await running.rows("TABLE durable_timers")) == ([("a", "")], [])
+    assert (await sent(running.url), await running.rows("TABLE dockyard.durable_timers")) == ([("a", "")], [])
 
 
 async def test_hanging_and_failing_handlers_delay_no_other_timer(replica: Replica, url: str) -> None:
@@ -226,35 +226,39 @@ async def test_a_failing_timer_becomes_a_dead_letter(
     assert (response.json()["consumer_group"], response.json()["subject"]) == ("timers", "a")
     await fire(running)
     assert await sent(running.url) == [("a", note)] * (action == "retry")
-    assert await running.rows("TABLE durable_timers") == []
+    assert await running.rows("TABLE dockyard.durable_timers") == []
 
 
 async def test_the_retry_delay_doubles_with_each_failure(replica: Replica, running: RunningService) -> None:
     await replica.schedule("a", "broken")
-    await running.rows("UPDATE durable_timers SET failures = 3")
+    await running.rows("UPDATE dockyard.durable_timers SET failures = 3")
     await fire(running)
-    assert await running.rows("SELECT failures, retry_at - due_at >= interval '8 s' FROM durable_timers") == [(4, True)]
+    assert await running.rows("SELECT failures, retry_at - due_at >= interval '8 s' FROM dockyard.durable_timers") == [
+        (4, True)
+    ]
 
 
 async def test_retries_slow_down_during_a_long_outage(replica: Replica, running: RunningService) -> None:
     await replica.schedule("a", "unavailable")
-    await running.rows("UPDATE durable_timers SET due_at = due_at - interval '1 hour'")
+    await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - interval '1 hour'")
     await fire(running)
-    assert await running.rows("SELECT failures, retry_at - due_at >= '1 hour 30 s' FROM durable_timers") == [(0, True)]
+    assert await running.rows("SELECT failures, retry_at - due_at >= '1 hour 30 s' FROM dockyard.durable_timers") == [
+        (0, True)
+    ]
 
 
 async def test_an_outage_or_a_rollout_makes_no_dead_letter(replica: Replica, running: RunningService) -> None:
     await replica.schedule("outage", "unavailable")
     await replica.schedule("newer")
-    await running.rows("""UPDATE durable_timers SET data = '{"note": 1}' WHERE key = 'newer'""")
+    await running.rows("""UPDATE dockyard.durable_timers SET data = '{"note": 1}' WHERE key = 'newer'""")
     for _ in range(FAILURES_MAX):
         await fire(running)
-    assert await running.rows("SELECT failures, parked FROM durable_timers") == [(0, False)] * 2
-    await running.rows("UPDATE durable_timers SET due_at = due_at - interval '1 hour'")
+    assert await running.rows("SELECT failures, parked FROM dockyard.durable_timers") == [(0, False)] * 2
+    await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - interval '1 hour'")
     assert await audit(running.url) == [Violation] * 2
     for _ in range(FAILURES_MAX):
         await fire(running)
-    assert await running.rows("SELECT key FROM durable_timers WHERE parked") == [("newer",)]
+    assert await running.rows("SELECT key FROM dockyard.durable_timers WHERE parked") == [("newer",)]
 
 
 async def test_a_release_without_the_command_leaves_its_timers_for_the_rollout(
@@ -262,11 +266,11 @@ async def test_a_release_without_the_command_leaves_its_timers_for_the_rollout(
 ) -> None:
     await replica.schedule("recent")
     await replica.schedule("old")
-    await running.rows("UPDATE durable_timers SET due_at = due_at - interval '1 hour' WHERE key = 'old'")
+    await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - interval '1 hour' WHERE key = 'old'")
     release: Service = Service("reminders")
     release.command(name="other")(replica.send)
     async with run_service(release, running.url, background_tasks=True):
-        await until_true(running.url, "EXISTS (SELECT FROM durable_timers WHERE parked)")
+        await until_true(running.url, "EXISTS (SELECT FROM dockyard.durable_timers WHERE parked)")
     assert "timers need a command that this release lacks" in caplog.text
     assert await fire(running) == 1
     assert await sent(running.url) == [("recent", "")]
@@ -313,8 +317,8 @@ async def test_the_guide_reminds_until_the_book_is_back(url: str) -> None:
         await library.lend(loan)
         for weeks in (4, 1):
             assert await fire(running) == 0
-            await running.rows("UPDATE durable_timers SET due_at = due_at - make_interval(weeks => $1)", weeks)
+            await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - make_interval(weeks => $1)", weeks)
             assert await fire(running) == 1
         await library.return_book(loan)
-        assert await running.rows("SELECT subject FROM outbox") == [("emma",)] * 2
-        assert await running.rows("TABLE durable_timers") == []
+        assert await running.rows("SELECT subject FROM dockyard.outbox") == [("emma",)] * 2
+        assert await running.rows("TABLE dockyard.durable_timers") == []

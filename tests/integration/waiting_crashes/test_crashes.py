@@ -23,7 +23,7 @@ from tests.waiting import eventually
 pytestmark = pytest.mark.xdist_group("waiting-crashes")
 
 OUTCOMES = {"signal": "paid out", "skip": "paid out", "timeout": "wait-timed-out", "abort": "withdrawn"}
-SELECT_STATUS = "SELECT status FROM sagas WHERE saga_id = :id"
+SELECT_STATUS = "SELECT status FROM dockyard.sagas WHERE saga_id = :id"
 SELECT_EFFECTS = "SELECT effect FROM effects WHERE loan_id = :id"
 
 

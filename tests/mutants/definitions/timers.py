@@ -15,8 +15,8 @@ MUTANTS = (
     Mutant(
         "a second replica runs a handler that has outlasted its claim",
         "libs/dockyard/timers/runner.py",
-        "pg_try_advisory_xact_lock((17495::bigint << 48) + (CAST(:schema_number AS bigint) << 32) + timer_id)",
-        "CAST(:schema_number AS bigint) >= 0",
+        "pg_try_advisory_xact_lock((17495::bigint << 48) + timer_id)",
+        "true",
         (f"{TIMERS}::test_a_handler_that_outlasts_its_claim_does_not_run_twice",),
     ),
     Mutant(

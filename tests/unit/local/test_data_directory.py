@@ -162,20 +162,6 @@ def test_current_user_is_never_blocked(tmp_path: Path) -> None:
     assert find_blocking_directory(tmp_path / "data", None) is None
 
 
-def test_state_with_admin_grpc_ports_is_upgraded(tmp_path: Path) -> None:
-    home = PlatformHomeDirectory(tmp_path)
-    trips = {"name": "trips", "package": "trips", "http_port": 8201, "admin_http_port": 8221, "admin_grpc_port": 9221}
-    system = {"name": "travel", "root": "/travel", "sources": [], "services": {"trips": trips}}
-    persistent = {"replica_ports": {"trips-2": [1, 2, 3, 4, 5]}}
-    home.state.write_text(json.dumps({"format": 1, "system": system, "persistent": persistent}))
-
-    upgraded = state.load(home)
-    state.save(home, upgraded)
-
-    assert upgraded.persistent.replica_ports == {"trips-2": [1, 2, 3, 5]}
-    assert state.load(home) == upgraded
-
-
 def test_state_of_a_newer_format_is_refused_and_not_called_corrupt(home: PlatformHomeDirectory) -> None:
     home.state.write_text(json.dumps({"format": state.FORMAT_VERSION + 1, "persistent": []}))
     with pytest.raises(HostEnvironmentError, match=r"state.json has format .* use the newer version that wrote it"):
@@ -184,5 +170,5 @@ def test_state_of_a_newer_format_is_refused_and_not_called_corrupt(home: Platfor
 
 def test_state_keeps_its_passwords_if_the_recorded_system_lacks_a_field(home: PlatformHomeDirectory) -> None:
     system = {"name": "travel", "services": {"trips": {"name": "trips"}}}
-    home.state.write_text(json.dumps({"format": 1, "system": system, "persistent": {"postgres_password": "kept"}}))
+    home.state.write_text(json.dumps({"system": system, "persistent": {"postgres_password": "kept"}}))
     assert state.load(home).persistent.postgres_password == "kept"

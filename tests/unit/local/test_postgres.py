@@ -43,7 +43,7 @@ def test_version_is_read_from_the_data_directory(tmp_path: Path) -> None:
 
 def test_password_is_url_encoded_and_hidden_from_repr() -> None:
     config = PostgresConfig(Path("data"), Path("log"), 8110, password="a/b@c:d")
-    assert config.admin_url == "postgresql://dockyard:a%2Fb%40c%3Ad@127.0.0.1:8110/postgres"
+    assert config.admin_url == "postgresql://dockyard_admin:a%2Fb%40c%3Ad@127.0.0.1:8110/postgres"
     assert "a/b@c:d" not in repr(config)
 
 

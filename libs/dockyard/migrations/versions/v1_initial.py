@@ -1,23 +1,55 @@
-"""Create the framework's tables."""
+"""Create the framework's tables and functions in the schema `dockyard`."""
 
 from alembic import op
 
-revision = "v1"
+revision = "v1_initial"
 down_revision = None
 
-STATEMENTS = (
-    # Cluster membership
+# See `dockyard.db.roles`, which withholds privileges on each table that has the first trigger. The triggers also stop
+# changes that PostgreSQL makes with the owner's privileges: through a view, a parent table or a cascading foreign key.
+APPEND_ONLY = (
     """
-    CREATE TABLE replica_leases (
+    CREATE FUNCTION dockyard.refuse_change() RETURNS trigger LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp AS $$
+    BEGIN
+        IF pg_has_role(session_user, (SELECT relowner FROM pg_class WHERE oid = TG_RELID), 'MEMBER')
+           OR TG_OP = 'UPDATE' AND to_jsonb(NEW) - TG_ARGV = to_jsonb(OLD) - TG_ARGV THEN
+            RETURN CASE TG_OP WHEN 'DELETE' THEN OLD ELSE NEW END;
+        END IF;
+        RAISE insufficient_privilege USING MESSAGE = format('table %I is append-only', TG_TABLE_NAME);
+    END
+    $$
+    """,
+    """
+    CREATE PROCEDURE dockyard.make_append_only(target regclass, updatable text[] DEFAULT '{}') LANGUAGE plpgsql AS $$
+    BEGIN
+        -- Fails if a column does not exist.
+        EXECUTE format('SELECT %s FROM %s LIMIT 0',
+                       (SELECT string_agg(quote_ident(name), ', ') FROM unnest(updatable) AS name), target);
+        EXECUTE format('CREATE OR REPLACE TRIGGER dockyard_append_only BEFORE UPDATE OR DELETE ON %s'
+                       ' FOR EACH ROW EXECUTE FUNCTION dockyard.refuse_change(%s)',
+                       target, (SELECT string_agg(quote_literal(name), ', ') FROM unnest(updatable) AS name));
+        EXECUTE format('CREATE OR REPLACE TRIGGER dockyard_no_truncate BEFORE TRUNCATE ON %s'
+                       ' EXECUTE FUNCTION dockyard.refuse_change()', target);
+    END
+    $$
+    """,
+)
+
+MEMBERSHIP = (
+    """
+    CREATE TABLE dockyard.replica_leases (
         token bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
         process text COLLATE "C" NOT NULL,
         expires_at timestamptz NOT NULL
     ) WITH (fillfactor = 50)
     """,
-    # Messaging
+)
+
+MESSAGING = (
     # `number` is the event's position in its stream. The relay assigns it after the row is committed.
     """
-    CREATE TABLE outbox (
+    CREATE TABLE dockyard.outbox (
         sequence bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
         stream text COLLATE "C" NOT NULL,
         number bigint,
@@ -32,16 +64,19 @@ STATEMENTS = (
         written_at timestamptz NOT NULL DEFAULT now()
     )
     """,
-    "CREATE INDEX outbox_unnumbered ON outbox (sequence) WHERE number IS NULL",
-    "CREATE UNIQUE INDEX outbox_by_stream_number ON outbox (stream, number) WHERE number IS NOT NULL",
+    "CREATE INDEX outbox_unnumbered ON dockyard.outbox (sequence) WHERE number IS NULL",
+    "CREATE UNIQUE INDEX outbox_by_stream_number ON dockyard.outbox (stream, number) WHERE number IS NOT NULL",
     # Per stream: the last number assigned, and the offset that every consumer group has reached. `writer` distinguishes
-    # this outbox from an earlier one that published streams of the same names to the same broker.
+    # this outbox from an earlier one that published streams of the same names to the same broker. The last
+    # two columns have the newest shift of the stream's numbers. See `dockyard.messaging.relay`.
     """
-    CREATE TABLE outbox_streams (
+    CREATE TABLE dockyard.outbox_streams (
         stream text COLLATE "C" PRIMARY KEY,
         last_number bigint NOT NULL DEFAULT 0,
         consumed_up_to bigint NOT NULL DEFAULT 0 CHECK (consumed_up_to <= last_number),
-        writer text COLLATE "C" NOT NULL DEFAULT gen_random_uuid()::text
+        writer text COLLATE "C" NOT NULL DEFAULT gen_random_uuid()::text,
+        shift_upto bigint NOT NULL DEFAULT 0,
+        shift_by bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 50)
     """,
     # Numbers up to `rows_max` committed events, oldest first, and returns their count.
@@ -49,25 +84,25 @@ STATEMENTS = (
     # VOLATILE is required: it gives each statement a new snapshot. The events are thus read after the streams are
     # locked, so concurrent relays never assign the same number twice.
     """
-    CREATE FUNCTION assign_outbox_numbers(rows_max int) RETURNS bigint LANGUAGE plpgsql VOLATILE AS $$
+    CREATE FUNCTION dockyard.assign_outbox_numbers(rows_max int) RETURNS bigint LANGUAGE plpgsql VOLATILE AS $$
     DECLARE
         given bigint;
     BEGIN
-        IF NOT EXISTS (SELECT FROM outbox WHERE number IS NULL) THEN
+        IF NOT EXISTS (SELECT FROM dockyard.outbox WHERE number IS NULL) THEN
             RETURN 0;
         END IF;
-        PERFORM FROM outbox_streams ORDER BY stream FOR UPDATE;
+        PERFORM FROM dockyard.outbox_streams ORDER BY stream FOR UPDATE;
         WITH fresh AS (
             SELECT sequence, stream, row_number() OVER (PARTITION BY stream ORDER BY sequence) AS place
-              FROM (SELECT sequence, stream FROM outbox
+              FROM (SELECT sequence, stream FROM dockyard.outbox
                      WHERE number IS NULL ORDER BY sequence LIMIT rows_max) AS oldest
         ), numbered AS (
-            UPDATE outbox SET number = at.last_number + fresh.place
-              FROM fresh JOIN outbox_streams AS at USING (stream)
+            UPDATE dockyard.outbox SET number = at.last_number + fresh.place
+              FROM fresh JOIN dockyard.outbox_streams AS at USING (stream)
              WHERE outbox.sequence = fresh.sequence
             RETURNING outbox.stream, outbox.number
         ), moved AS (
-            UPDATE outbox_streams AS at SET last_number = newest.number
+            UPDATE dockyard.outbox_streams AS at SET last_number = newest.number
               FROM (SELECT stream, max(number) AS number FROM numbered GROUP BY stream) AS newest
              WHERE at.stream = newest.stream
         )
@@ -78,20 +113,21 @@ STATEMENTS = (
     """,
     # Numbers new events, then returns each stream's events in the range (after, upto], in a single round trip.
     """
-    CREATE FUNCTION next_outbox_batch(rows_max int, streams text[], afters bigint[], uptos bigint[])
-    RETURNS SETOF outbox LANGUAGE plpgsql VOLATILE AS $$
+    CREATE FUNCTION dockyard.next_outbox_batch(rows_max int, streams text[], afters bigint[], uptos bigint[])
+    RETURNS SETOF dockyard.outbox LANGUAGE plpgsql VOLATILE AS $$
     BEGIN
-        PERFORM assign_outbox_numbers(rows_max);
+        PERFORM dockyard.assign_outbox_numbers(rows_max);
         RETURN QUERY
             SELECT outbox.* FROM unnest(streams, afters, uptos) AS next (stream, after, upto)
-              JOIN outbox ON outbox.stream = next.stream AND outbox.number > next.after AND outbox.number <= next.upto
+              JOIN dockyard.outbox
+                ON outbox.stream = next.stream AND outbox.number > next.after AND outbox.number <= next.upto
              ORDER BY outbox.stream COLLATE "C", outbox.number;
     END
     $$
     """,
     # Each group's offset in each stream. It is updated in the handler's transaction, so an event takes effect once.
     """
-    CREATE TABLE inbox (
+    CREATE TABLE dockyard.inbox (
         consumer_group text COLLATE "C" NOT NULL,
         stream text COLLATE "C" NOT NULL,
         number bigint NOT NULL DEFAULT 0,
@@ -99,9 +135,10 @@ STATEMENTS = (
     ) WITH (fillfactor = 50)
     """,
     # Messages that failed, and later messages with the same subject, ordered by `message_id`. They are retried in the
-    # background. `parked` marks a dead letter, which waits for an operator.
+    # background. `parked` marks a dead letter, which waits for an operator. No replica may deliver the message before
+    # `leased_until`, which is the end of a call's lease or of a backoff.
     """
-    CREATE TABLE deferred_messages (
+    CREATE TABLE dockyard.deferred_messages (
         message_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
         consumer_group text COLLATE "C" NOT NULL,
         stream text COLLATE "C" NOT NULL,
@@ -116,15 +153,17 @@ STATEMENTS = (
         error text COLLATE "C" NOT NULL,
         failures int NOT NULL DEFAULT 0,
         parked boolean NOT NULL DEFAULT false,
-        deferred_at timestamptz NOT NULL DEFAULT now()
+        deferred_at timestamptz NOT NULL DEFAULT now(),
+        leased_until timestamptz,
+        failing_since timestamptz
     )
     """,
-    "CREATE INDEX deferred_messages_by_subject ON deferred_messages (consumer_group, subject, message_id)",
-    # The audit log of operator actions on dead letters. It keeps a copy of the message, including a skipped one.
+    "CREATE INDEX deferred_messages_by_subject ON dockyard.deferred_messages (consumer_group, subject, message_id)",
+    # The audit log of operator actions on dead letters. It is never purged, so it has no message's payload.
     """
-    CREATE TABLE message_actions (
+    CREATE TABLE dockyard.message_actions (
         action_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip')),
+        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip', 'took-effect', 'no-effect')),
         operator text COLLATE "C" NOT NULL CHECK (operator <> ''),
         justification text COLLATE "C" NOT NULL CHECK (justification <> ''),
         evidence text COLLATE "C" NOT NULL CHECK (evidence <> '' OR action_type <> 'skip'),
@@ -133,9 +172,37 @@ STATEMENTS = (
         data bytea NOT NULL
     )
     """,
-    # Event sourcing
+    "CALL dockyard.make_append_only('dockyard.message_actions')",
+)
+
+TIMERS = (
+    # Timers and messages share one sequence, so that an id names one dead letter. `retry_at` is the end of a replica's
+    # claim or of a backoff. `parked` marks a dead letter.
     """
-    CREATE TABLE event_streams (
+    CREATE TABLE dockyard.durable_timers (
+        timer_id bigint PRIMARY KEY DEFAULT nextval('dockyard.deferred_messages_message_id_seq'),
+        command text COLLATE "C" NOT NULL,
+        key text COLLATE "C" NOT NULL,
+        due_at timestamptz NOT NULL,
+        data bytea NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
+        retry_at timestamptz,
+        failures int NOT NULL DEFAULT 0,
+        error text COLLATE "C" NOT NULL DEFAULT '',
+        parked boolean NOT NULL DEFAULT false,
+        UNIQUE (command, key)
+    )
+    """,
+    """
+    CREATE INDEX durable_timers_to_fire ON dockyard.durable_timers (command, greatest(due_at, retry_at))
+     WHERE NOT parked
+    """,
+    "CREATE INDEX durable_timers_by_due_time ON dockyard.durable_timers (due_at, timer_id)",
+)
+
+EVENT_SOURCING = (
+    """
+    CREATE TABLE dockyard.event_streams (
         stream_id text COLLATE "C" NOT NULL,
         version int NOT NULL,
         stream_type text COLLATE "C" NOT NULL,
@@ -143,7 +210,7 @@ STATEMENTS = (
     ) WITH (fillfactor = 70)
     """,
     """
-    CREATE TABLE events (
+    CREATE TABLE dockyard.events (
         sequence bigint GENERATED ALWAYS AS IDENTITY,
         stream_id text COLLATE "C" NOT NULL,
         version int NOT NULL,
@@ -156,10 +223,11 @@ STATEMENTS = (
         PRIMARY KEY (stream_id, stream_type, version)
     )
     """,
-    # Events are immutable, even for the service's own role, which owns the table.
-    "REVOKE UPDATE, DELETE, TRUNCATE ON events FROM CURRENT_USER",
+    "CALL dockyard.make_append_only('dockyard.events')",
+    # Events are immutable, even in a database whose only role owns the table.
+    "REVOKE UPDATE, DELETE, TRUNCATE ON dockyard.events FROM CURRENT_USER",
     """
-    CREATE TABLE snapshots (
+    CREATE TABLE dockyard.snapshots (
         stream_id text COLLATE "C" NOT NULL,
         stream_type text COLLATE "C" NOT NULL,
         version int NOT NULL,
@@ -168,26 +236,27 @@ STATEMENTS = (
         PRIMARY KEY (stream_id, stream_type)
     )
     """,
-    "CREATE UNIQUE INDEX events_by_sequence ON events (sequence)",
+    "CREATE UNIQUE INDEX events_by_sequence ON dockyard.events (sequence)",
     # See `dockyard.eventsourcing.position`. An advisory lock's key is a 16-bit tag, 17494, followed by a 48-bit
     # position. The tag prevents clashes with other locks.
     """
-    CREATE FUNCTION lock_event_watermark() RETURNS trigger LANGUAGE plpgsql AS $$
+    CREATE FUNCTION dockyard.lock_event_watermark() RETURNS trigger LANGUAGE plpgsql AS $$
     BEGIN
-        PERFORM pg_advisory_xact_lock_shared((17494::bigint << 48) + coalesce(pg_sequence_last_value('events_sequence_seq'), 0));
+        PERFORM pg_advisory_xact_lock_shared(
+            (17494::bigint << 48) + coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0));
         RETURN NULL;
     END
     $$
-    """,  # noqa: E501  (databases have this text as the function's body)
+    """,
     """
-    CREATE TRIGGER events_lock_watermark BEFORE INSERT ON events
-       FOR EACH STATEMENT EXECUTE FUNCTION lock_event_watermark()
+    CREATE TRIGGER events_lock_watermark BEFORE INSERT ON dockyard.events
+       FOR EACH STATEMENT EXECUTE FUNCTION dockyard.lock_event_watermark()
     """,
     # VOLATILE gives each of the two statements its own snapshot, so the locks are read after the sequence.
     """
-    CREATE FUNCTION settled_events(OUT settled bigint, OUT newest bigint) LANGUAGE plpgsql VOLATILE AS $$
+    CREATE FUNCTION dockyard.settled_events(OUT settled bigint, OUT newest bigint) LANGUAGE plpgsql VOLATILE AS $$
     BEGIN
-        newest := coalesce(pg_sequence_last_value('events_sequence_seq'), 0);
+        newest := coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0);
         SELECT least(newest, min(((classid::bigint & 65535) << 32) + objid::bigint)) INTO settled
           FROM pg_locks
          WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = 17494 AND granted
@@ -195,14 +264,15 @@ STATEMENTS = (
     END
     $$
     """,
+    # A rebuild copies these two tables into one schema with a read model's, so their indexes have a prefix.
     """
-    CREATE TABLE projections (
-        name text COLLATE "C" PRIMARY KEY,
+    CREATE TABLE dockyard.projections (
+        name text COLLATE "C" CONSTRAINT dockyard_projections_pkey PRIMARY KEY,
         sequence bigint NOT NULL
     ) WITH (fillfactor = 50)
     """,
     """
-    CREATE TABLE quarantined_streams (
+    CREATE TABLE dockyard.quarantined_streams (
         projection text COLLATE "C" NOT NULL,
         stream_id text COLLATE "C" NOT NULL,
         reason text COLLATE "C" NOT NULL,
@@ -210,12 +280,163 @@ STATEMENTS = (
         attempts int NOT NULL DEFAULT 1,
         since timestamptz NOT NULL DEFAULT now(),
         retry_at timestamptz NOT NULL,
-        PRIMARY KEY (projection, stream_id)
+        CONSTRAINT dockyard_quarantined_streams_pkey PRIMARY KEY (projection, stream_id)
     )
     """,
-    # Participants
+)
+
+PERSONAL_DATA = (
+    # The values of the marked fields of events. `value` is NULL once it has been erased, which was before `erased_at`.
     """
-    CREATE TABLE barrier (
+    CREATE TABLE dockyard.personal_data (
+        sequence bigint NOT NULL,
+        subject text COLLATE "C" NOT NULL,
+        path text[] COLLATE "C" NOT NULL,
+        value jsonb,
+        erased_at timestamptz,
+        PRIMARY KEY (sequence, subject, path)
+    )
+    """,
+    "CREATE INDEX personal_data_by_subject ON dockyard.personal_data (subject, sequence)",
+    # A row can fill a null or hide a value, but not replace one. As a function, this adds no planning to a statement.
+    """
+    CREATE FUNCTION dockyard.with_personal_data(event bigint, data jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+    DECLARE
+        field record;
+    BEGIN
+        FOR field IN SELECT path, value FROM dockyard.personal_data WHERE sequence = event LOOP
+            IF field.value IS NULL OR data #> field.path = 'null' THEN
+                data := jsonb_set(data, field.path, coalesce(field.value, 'null'), false);
+            END IF;
+        END LOOP;
+        RETURN data;
+    END $$
+    """,
+    # See `dockyard.erasure.older_data`.
+    """
+    CREATE TABLE dockyard.personal_data_searches (marks text COLLATE "C" PRIMARY KEY, reached text COLLATE "C" NOT NULL)
+    """,
+)
+
+# The schema changes of `dockyard.eventsourcing.rebuild`, which the service's role may not make itself. The function
+# runs as the owner. It therefore takes no SQL from its caller, and accepts only tables that the caller could empty and
+# fill anyway. `bookkeeping` tables are copied like `tables`, under the prefix `dockyard_`, and not swapped.
+REBUILDS = (
+    """
+    CREATE FUNCTION dockyard.run_rebuild_step(
+        step text, projection text, tables regclass[], bookkeeping regclass[], run text)
+    RETURNS void LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+    DECLARE
+        workspace name := 'rebuilding_' || projection;
+        copies text;
+        commands text[];
+        command text;
+        shape text;
+        refused text;
+    BEGIN
+        SELECT string_agg(coalesce(wanted::text, 'NULL'), ', ') INTO refused
+          FROM unnest(tables || bookkeeping) AS wanted
+         WHERE NOT EXISTS (
+            SELECT FROM pg_class WHERE oid = wanted AND relkind = 'r' AND NOT relrowsecurity
+               AND has_table_privilege(session_user, oid, 'INSERT') AND has_table_privilege(session_user, oid, 'DELETE')
+               AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = wanted AND tgname = 'dockyard_append_only')
+               AND NOT EXISTS (SELECT FROM pg_inherits WHERE wanted IN (inhrelid, inhparent)));
+        IF refused IS NOT NULL OR cardinality(tables) = 0 THEN
+            RAISE insufficient_privilege USING MESSAGE = format(
+                'cannot replace %s: a table must be writable, and not append-only, partitioned or under row security',
+                coalesce(refused, 'nothing'));
+        END IF;
+
+        -- Empty copies with the same storage options, constraints, index names and grants. A foreign key refers to the
+        -- copy of its target, if there is one.
+        WITH serving AS (
+            SELECT *, oid::regclass AS live,
+                   format('%I.%I', workspace,
+                          CASE WHEN oid = ANY(tables) THEN '' ELSE 'dockyard_' END || relname) AS copy
+              FROM pg_class WHERE oid = ANY(tables || bookkeeping)
+        ), statements (place, statement) AS (
+            SELECT 1, format('CREATE TABLE %s (LIKE %s INCLUDING ALL EXCLUDING INDEXES)%s', copy, live,
+                             ' WITH (' || array_to_string(reloptions, ', ') || ')')
+              FROM serving
+             UNION ALL
+            SELECT 2, format('ALTER TABLE %s ADD CONSTRAINT %I %s', copy, conname, pg_get_constraintdef(rule.oid))
+              FROM serving JOIN pg_constraint AS rule ON conrelid = serving.oid AND contype IN ('p', 'u', 'x')
+             UNION ALL
+            SELECT 3, replace(pg_get_indexdef(indexrelid), format(' ON %s USING ', live), format(' ON %s USING ', copy))
+              FROM serving JOIN pg_index ON indrelid = serving.oid
+             WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype <> 'f')
+             UNION ALL
+            SELECT 4, format('ALTER TABLE %s ADD CONSTRAINT %I %s', serving.copy, conname,
+                             replace(pg_get_constraintdef(rule.oid), format('REFERENCES %s(', target.live),
+                                     format('REFERENCES %s(', target.copy)))
+              FROM serving JOIN pg_constraint AS rule ON conrelid = serving.oid AND contype = 'f'
+              LEFT JOIN serving AS target ON target.oid = confrelid
+             UNION ALL
+            SELECT 5, format('GRANT %s ON %s TO %s', privilege_type, copy,
+                             CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END)
+              FROM serving, aclexplode(relacl) WHERE grantee <> relowner
+        )
+        SELECT ARRAY(SELECT statement FROM statements ORDER BY place, statement),
+               (SELECT string_agg(copy, ', ') FROM serving WHERE oid = ANY(tables)),
+               (SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY copy, attnum)
+                  FROM serving JOIN pg_attribute ON attrelid = serving.oid WHERE attnum > 0 AND NOT attisdropped)
+          INTO commands, copies, shape;
+        shape := shape || commands::text;
+
+        IF shape IS DISTINCT FROM obj_description(to_regnamespace(quote_ident(workspace)), 'pg_namespace') THEN
+            IF step <> 'prepare' THEN
+                RAISE invalid_schema_name USING MESSAGE = 'the rebuild has ended, or its tables have changed';
+            END IF;
+            commands := ARRAY[
+                format('DROP SCHEMA IF EXISTS %I CASCADE', workspace),
+                format('CREATE SCHEMA %I', workspace),
+                format('COMMENT ON SCHEMA %I IS %L', workspace, shape),
+                format('CREATE TABLE %I.rebuild_run (run text, last_progress_at timestamptz)', workspace),
+                format('GRANT USAGE ON SCHEMA %I TO SESSION_USER', workspace),
+                format('GRANT SELECT, INSERT, DELETE ON %I.rebuild_run TO SESSION_USER', workspace)
+            ] || commands;
+        ELSIF step = 'analyze' THEN
+            commands := ARRAY['ANALYZE ' || copies];
+        ELSIF step = 'swap' THEN
+            -- A copy shares the sequence of a `serial` column, which must outlive the live table.
+            WITH serials AS (
+                SELECT pg_get_serial_sequence(live::text, attname) AS sequence, format('%s.%I', live, attname) AS owner
+                  FROM unnest(tables) AS live JOIN pg_attribute ON attrelid = live AND atthasdef
+            ), statements (place, statement) AS (
+                -- Lock before the timeout is shortened: autovacuum takes a second to yield a new table. The timeout
+                -- limits how long queries queue behind the swap.
+                VALUES (1, 'LOCK TABLE ' || copies), (2, 'SET LOCAL lock_timeout = 50'),
+                       (4, 'DROP TABLE ' || array_to_string(tables, ', ')),
+                       (8, format('COMMENT ON TABLE %s IS %L', tables[1], run)),
+                       (9, format('DROP SCHEMA %I CASCADE', workspace))
+                 UNION ALL
+                SELECT 3, format('ALTER SEQUENCE %s OWNED BY NONE', sequence) FROM serials WHERE sequence IS NOT NULL
+                 UNION ALL
+                SELECT 5, format('ALTER TABLE %I.%I SET SCHEMA %s', workspace, relname, relnamespace::regnamespace)
+                  FROM pg_class WHERE oid = ANY(tables)
+                 UNION ALL
+                SELECT 6, format('ALTER SEQUENCE %s OWNED BY %s', sequence, owner)
+                  FROM serials WHERE sequence IS NOT NULL
+                 UNION ALL
+                SELECT 7, pg_get_triggerdef(oid) FROM pg_trigger
+                 WHERE tgrelid = ANY(tables) AND NOT tgisinternal AND tgenabled <> 'D'
+            )
+            SELECT array_agg(statement ORDER BY place) INTO commands FROM statements;
+        ELSE
+            RETURN;
+        END IF;
+        FOREACH command IN ARRAY commands LOOP
+            EXECUTE command;
+        END LOOP;
+    END
+    $$
+    """,
+)
+
+PARTICIPANTS = (
+    """
+    CREATE TABLE dockyard.barrier (
         transaction_id text COLLATE "C" NOT NULL,
         step text COLLATE "C" NOT NULL,
         operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
@@ -231,17 +452,24 @@ STATEMENTS = (
     ) WITH (fillfactor = 70)
     """,
     # Clients' idempotency keys are purged by age. Transactions are purged by the timestamp in their ids.
-    "CREATE INDEX barrier_keys_by_age ON barrier (created_at) WHERE transaction_id LIKE 'key:%'",
+    "CREATE INDEX barrier_keys_by_age ON dockyard.barrier (created_at) WHERE transaction_id LIKE 'key:%'",
     # The rows of transactions whose id is in the range (after, upto] may have been purged.
     """
-    CREATE TABLE barrier_purge_watermark (
+    CREATE TABLE dockyard.barrier_purge_watermark (
         after text COLLATE "C" PRIMARY KEY,
         upto text COLLATE "C" NOT NULL
     )
     """,
+    # See `dockyard.participant.retention`. As a function, it adds no planning to the statement that claims a command.
+    """
+    CREATE FUNCTION dockyard.barrier_has_exemption(id text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+    BEGIN
+        RETURN EXISTS (SELECT FROM dockyard.barrier WHERE transaction_id = id COLLATE "C" AND step = '');
+    END $$
+    """,
     # See `dockyard.participant.holds`.
     """
-    CREATE TABLE holds (
+    CREATE TABLE dockyard.holds (
         transaction_id text COLLATE "C" NOT NULL,
         step text COLLATE "C" NOT NULL,
         action text COLLATE "C" NOT NULL,
@@ -253,9 +481,9 @@ STATEMENTS = (
         PRIMARY KEY (transaction_id, step)
     )
     """,
-    "CREATE INDEX holds_by_expiry ON holds (expires_at)",
+    "CREATE INDEX holds_by_expiry ON dockyard.holds (expires_at)",
     """
-    CREATE TABLE external_calls (
+    CREATE TABLE dockyard.external_calls (
         transaction_id text COLLATE "C" NOT NULL,
         step text COLLATE "C" NOT NULL,
         operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
@@ -268,12 +496,49 @@ STATEMENTS = (
         argument bytea NOT NULL,
         attempted boolean NOT NULL,
         created_at timestamptz NOT NULL DEFAULT now(),
+        -- These five columns are NULL unless the call is pending.
+        pending_since timestamptz,
+        pending_until timestamptz,
+        pending_message text COLLATE "C",
+        pending_details bytea,
+        poll_at timestamptz,
+        reference text COLLATE "C" NOT NULL DEFAULT '',
+        leased_until timestamptz NOT NULL DEFAULT '-infinity',
+        refreshes bigint NOT NULL DEFAULT 0,
+        -- A call gets its id at its first failure, from the sequence of dead letters.
+        call_id bigint,
+        error text COLLATE "C" NOT NULL DEFAULT '',
+        failures int NOT NULL DEFAULT 0,
+        own_failures int NOT NULL DEFAULT 0,
+        failing_since timestamptz,
+        failed_at timestamptz,
+        parked boolean NOT NULL DEFAULT false,
+        -- The attempts that have begun and not ended, and when the last one began.
+        open_attempts int NOT NULL DEFAULT 0,
+        attempted_at timestamptz NOT NULL DEFAULT now(),
+        -- When the first attempt with the current idempotency key began. `restarts` is part of that key.
+        first_attempted_at timestamptz,
+        restarts int NOT NULL DEFAULT 0,
         PRIMARY KEY (transaction_id, step, operation)
     )
     """,
-    # Choreography
+    "CREATE INDEX external_calls_failed ON dockyard.external_calls (call_id) WHERE call_id IS NOT NULL",
+    "CREATE INDEX external_calls_by_poll ON dockyard.external_calls (poll_at)",
     """
-    CREATE TABLE deferred_events (
+    CREATE TABLE dockyard.coordinator_wakes (
+        id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+        coordinator text COLLATE "C" NOT NULL,
+        transaction_id text COLLATE "C" NOT NULL,
+        due_at timestamptz NOT NULL DEFAULT now(),
+        expires_at timestamptz NOT NULL
+    )
+    """,
+    "CREATE INDEX coordinator_wakes_due ON dockyard.coordinator_wakes (due_at)",
+)
+
+CHOREOGRAPHIES = (
+    """
+    CREATE TABLE dockyard.deferred_events (
         transaction_id text COLLATE "C" NOT NULL,
         step text COLLATE "C" NOT NULL,
         operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo')),
@@ -284,14 +549,69 @@ STATEMENTS = (
         PRIMARY KEY (transaction_id, step, operation)
     )
     """,
-    # Coordinators
+    # `waits_for` and `wait_ended_by` apply while the status is 'waiting'. `failure_code` is set by an abort or the end.
     """
-    CREATE TABLE sagas (
+    CREATE TABLE dockyard.tracked_choreographies (
+        transaction_id text COLLATE "C" PRIMARY KEY,
+        kind text COLLATE "C" NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
+        status text COLLATE "C" NOT NULL DEFAULT 'running'
+            CHECK (status IN ('running', 'waiting', 'aborted', 'parked', 'ended')),
+        started_at timestamptz NOT NULL,
+        last_progress_at timestamptz NOT NULL,
+        deadline_at timestamptz NOT NULL,
+        aborted_at timestamptz,
+        last_event text COLLATE "C" NOT NULL DEFAULT '',
+        waits_for text COLLATE "C" NOT NULL DEFAULT '',
+        wait_ended_by text[] COLLATE "C" NOT NULL DEFAULT '{}',
+        parked_reason text COLLATE "C" NOT NULL DEFAULT '',
+        failure_code text COLLATE "C" NOT NULL DEFAULT '',
+        outcome text COLLATE "C" NOT NULL DEFAULT '' CHECK (outcome IN ('', 'completed', 'rejected'))
+    ) WITH (fillfactor = 70)
+    """,
+    """
+    CREATE INDEX tracked_choreographies_unfinished ON dockyard.tracked_choreographies (status, transaction_id)
+     WHERE status <> 'ended'
+    """,
+    """
+    CREATE INDEX tracked_choreographies_ended ON dockyard.tracked_choreographies (last_progress_at)
+     WHERE status = 'ended'
+    """,
+    # The participants' events that the service has consumed, and each parking.
+    """
+    CREATE TABLE dockyard.choreography_events (
+        transaction_id text COLLATE "C" NOT NULL,
+        number bigint GENERATED ALWAYS AS IDENTITY,
+        at timestamptz NOT NULL,
+        event text COLLATE "C" NOT NULL,
+        detail text COLLATE "C" NOT NULL,
+        PRIMARY KEY (transaction_id, number)
+    )
+    """,
+)
+
+COORDINATORS = (
+    # The only row has the time at which a replica last reached all of its participants.
+    "CREATE TABLE dockyard.coordinator_heartbeat (at timestamptz NOT NULL)",
+    "INSERT INTO dockyard.coordinator_heartbeat VALUES ('-infinity')",
+    # The steps of each version. A saga's `steps_hash` ties it to the steps that it started with.
+    """
+    CREATE TABLE dockyard.saga_versions (
+        saga text COLLATE "C" NOT NULL,
+        version int NOT NULL,
+        steps_hash text COLLATE "C" NOT NULL,
+        steps jsonb NOT NULL,
+        PRIMARY KEY (saga, version, steps_hash)
+    )
+    """,
+    'CREATE TABLE dockyard.saga_releases (versions_hash text COLLATE "C" PRIMARY KEY)',
+    """
+    CREATE TABLE dockyard.sagas (
         saga_id text COLLATE "C" PRIMARY KEY,
         saga text COLLATE "C" NOT NULL,
         version int NOT NULL,
         status text COLLATE "C" NOT NULL DEFAULT 'running'
-            CHECK (status IN ('running', 'compensating', 'parked', 'ended')),
+            CHECK (status IN ('running', 'waiting', 'compensating', 'parked', 'ended')),
         input jsonb NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
         started_at timestamptz NOT NULL,
@@ -302,14 +622,31 @@ STATEMENTS = (
         sensitive text[] COLLATE "C" NOT NULL DEFAULT '{}',
         decision text COLLATE "C" NOT NULL DEFAULT '' CHECK (decision IN ('', 'commit', 'abort')),
         abort_code text COLLATE "C" NOT NULL DEFAULT '',
-        abort_message text COLLATE "C" NOT NULL DEFAULT ''
+        abort_message text COLLATE "C" NOT NULL DEFAULT '',
+        steps_hash text COLLATE "C" NOT NULL DEFAULT '',
+        wake_at timestamptz,
+        woke_at timestamptz,
+        should_resume boolean NOT NULL DEFAULT false
     ) WITH (fillfactor = 70)
     """,
-    "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'compensating')",
-    "CREATE INDEX sagas_parked ON sagas (updated_at) WHERE status = 'parked'",
-    "CREATE INDEX sagas_parked_by_id ON sagas (saga_id) WHERE status = 'parked'",
+    "CREATE INDEX sagas_unfinished ON dockyard.sagas (saga_id) WHERE status IN ('running', 'compensating')",
+    "CREATE INDEX sagas_parked ON dockyard.sagas (updated_at) WHERE status = 'parked'",
+    "CREATE INDEX sagas_parked_by_id ON dockyard.sagas (saga_id) WHERE status = 'parked'",
+    "CREATE INDEX sagas_waiting ON dockyard.sagas (wake_at) WHERE status = 'waiting'",
+    "CREATE INDEX sagas_waiting_by_id ON dockyard.sagas (saga_id) WHERE status = 'waiting'",
+    # `deadline` is NULL until the saga reaches the step. `outcome` is set once, by a signal or by the timeout.
     """
-    CREATE TABLE saga_log (
+    CREATE TABLE dockyard.saga_waits (
+        saga_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        deadline timestamptz,
+        outcome text COLLATE "C" NOT NULL DEFAULT '' CHECK (outcome IN ('', 'signal', 'timeout')),
+        signal jsonb,
+        PRIMARY KEY (saga_id, step)
+    )
+    """,
+    """
+    CREATE TABLE dockyard.saga_log (
         saga_id text COLLATE "C" NOT NULL,
         seq int NOT NULL,
         at timestamptz NOT NULL,
@@ -318,12 +655,12 @@ STATEMENTS = (
     )
     """,
     """
-    CREATE TABLE operator_actions (
+    CREATE TABLE dockyard.operator_actions (
         action_id text COLLATE "C" PRIMARY KEY,
         idempotency_key text COLLATE "C" NOT NULL,
         fingerprint bytea NOT NULL,
         transaction_id text COLLATE "C" NOT NULL,
-        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip', 'compensate', 'close')),
+        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip', 'compensate', 'close', 'signal')),
         step text COLLATE "C" NOT NULL,
         operator text COLLATE "C" NOT NULL CHECK (operator <> ''),
         justification text COLLATE "C" NOT NULL CHECK (justification <> ''),
@@ -335,12 +672,16 @@ STATEMENTS = (
         records text COLLATE "C" NOT NULL DEFAULT ''
     )
     """,
-    "CREATE INDEX operator_actions_by_transaction ON operator_actions (transaction_id, action_id)",
+    "CALL dockyard.make_append_only('dockyard.operator_actions')",
+    "CREATE INDEX operator_actions_by_transaction ON dockyard.operator_actions (transaction_id, action_id)",
     # A rejected action does not use up its idempotency key.
-    "CREATE UNIQUE INDEX operator_actions_idempotency_key ON operator_actions (idempotency_key) WHERE NOT rejected",
+    """
+    CREATE UNIQUE INDEX operator_actions_idempotency_key ON dockyard.operator_actions (idempotency_key)
+     WHERE NOT rejected
+    """,
     # Repeating a request that is rejected with the same code adds no row.
     """
-    CREATE UNIQUE INDEX operator_actions_rejected ON operator_actions (idempotency_key, fingerprint, outcome)
+    CREATE UNIQUE INDEX operator_actions_rejected ON dockyard.operator_actions (idempotency_key, fingerprint, outcome)
      WHERE rejected
     """,
 )
@@ -348,5 +689,7 @@ STATEMENTS = (
 
 def upgrade() -> None:
     """Run the statements in order."""
-    for statement in STATEMENTS:
-        op.execute(statement)
+    parts = (APPEND_ONLY, MEMBERSHIP, MESSAGING, TIMERS, EVENT_SOURCING, PERSONAL_DATA, REBUILDS)
+    for statements in (*parts, PARTICIPANTS, CHOREOGRAPHIES, COORDINATORS):
+        for statement in statements:
+            op.execute(statement)

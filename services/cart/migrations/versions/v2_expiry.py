@@ -1,4 +1,4 @@
-"""Record when each cart was last edited, and whether it has expired. Existing carts count as edited now."""
+"""Record when each cart was last edited, and whether it has expired."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -1,4 +1,4 @@
-"""The order database's initial migration: read models, choreographies and operator actions."""
+"""The order database's initial migration: read models, customers and erasures."""
 
 from alembic import op
 
@@ -16,14 +16,17 @@ READ_MODELS_DDL = (
         lines jsonb NOT NULL,
         total_minor bigint NOT NULL,
         currency text COLLATE "C" NOT NULL,
-        ship_to jsonb NOT NULL,
+        ship_to jsonb,
         placed_at timestamptz NOT NULL,
         updated_at timestamptz NOT NULL,
-        version int NOT NULL
+        version int NOT NULL,
+        payment_confirmation jsonb
     ) WITH (fillfactor = 80)
     """,
     # Order ids sort by time: newest first is a backward scan of either index.
     "CREATE INDEX order_view_by_customer ON order_view (customer_id, order_id)",
+    # For the admin API's list. The predicate uses only a column that never changes, which keeps updates cheap.
+    "CREATE INDEX order_view_naive ON order_view (order_id) WHERE coordination = 'naive'",
     """
     CREATE TABLE catalogue (
         sku text COLLATE "C" PRIMARY KEY,
@@ -37,43 +40,30 @@ READ_MODELS_DDL = (
     """,
 )
 
-CHOREOGRAPHIES_DDL = (
+CUSTOMERS_DDL = (
+    # A customer's unfinished orders and recent failures.
     """
-    CREATE TABLE choreographies (
-        order_id text COLLATE "C" PRIMARY KEY,
-        traceparent text COLLATE "C" NOT NULL,
-        status text COLLATE "C" NOT NULL CHECK (status IN ('running', 'aborted', 'parked', 'ended')),
-        started_at timestamptz NOT NULL,
-        last_progress_at timestamptz NOT NULL,
-        deadline_at timestamptz NOT NULL,
-        last_event text COLLATE "C" NOT NULL DEFAULT '',
-        parked_reason text COLLATE "C" NOT NULL DEFAULT '',
-        CONSTRAINT choreographies_parked_reason CHECK ((status = 'parked') = (parked_reason <> ''))
+    CREATE TABLE customers (
+        customer_id text COLLATE "C" PRIMARY KEY,
+        open_orders jsonb NOT NULL DEFAULT '{}',
+        failure_expiries timestamptz[] NOT NULL DEFAULT '{}',
+        erasure_id text COLLATE "C"
     ) WITH (fillfactor = 70)
     """,
-    "CREATE INDEX choreographies_due ON choreographies (deadline_at) WHERE status IN ('running', 'aborted')",
-    # The participants' events of each checkout, and its parking. The order's own events are in its stream.
     """
-    CREATE TABLE choreography_log (
-        order_id text COLLATE "C" NOT NULL,
-        number bigint GENERATED ALWAYS AS IDENTITY,
-        at timestamptz NOT NULL,
-        event text COLLATE "C" NOT NULL,
-        detail text COLLATE "C" NOT NULL,
-        PRIMARY KEY (order_id, number)
+    CREATE TABLE erasures (
+        erasure_id text COLLATE "C" PRIMARY KEY,
+        saga_id text COLLATE "C" NOT NULL,
+        customer_id text COLLATE "C" NOT NULL,
+        requested_by text COLLATE "C" NOT NULL,
+        requested_at timestamptz NOT NULL,
+        completed_at timestamptz,
+        plain_events int NOT NULL DEFAULT 0
     )
     """,
 )
 
-ADMIN_DDL = (
-    # For the admin API's lists. The last predicate uses only a column that never changes, which keeps updates of the
-    # read model cheap.
-    "CREATE INDEX choreographies_by_id ON choreographies (order_id) WHERE status <> 'ended'",
-    "CREATE INDEX order_view_naive ON order_view (order_id) WHERE coordination = 'naive'",
-)
-
 
 def upgrade() -> None:
-    for statements in (READ_MODELS_DDL, CHOREOGRAPHIES_DDL, ADMIN_DDL):
-        for statement in statements:
-            op.execute(statement)
+    for statement in (*READ_MODELS_DDL, *CUSTOMERS_DDL):
+        op.execute(statement)

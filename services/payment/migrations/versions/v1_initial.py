@@ -22,7 +22,7 @@ PAYMENT_DDL = (
         amount_minor bigint NOT NULL CHECK (amount_minor > 0),
         currency text COLLATE "C" NOT NULL,
         status text COLLATE "C" NOT NULL CHECK (status IN (
-            'charging', 'authorising', 'authorised', 'capturing', 'charged', 'declined',
+            'charging', 'unconfirmed', 'authorising', 'authorised', 'capturing', 'charged', 'declined',
             'voiding', 'voided', 'refunding', 'refunded')),
         created_at timestamptz NOT NULL,
         decline_code text COLLATE "C" NOT NULL DEFAULT '',
@@ -48,6 +48,8 @@ PAYMENT_DDL = (
     )
     """,
     "CREATE INDEX postings_by_account ON postings (account, posting_id)",
+    # A mistake in the ledger is corrected with a new entry.
+    "CALL dockyard.make_append_only('postings')",
 )
 
 

@@ -1,4 +1,4 @@
-"""The first migration of the simulated payment provider's database, with tables for charges and refunds."""
+"""The first migration of the simulated payment provider's database, with charges, refunds and confirmations."""
 
 from alembic import op
 
@@ -17,7 +17,8 @@ PSP_DDL = (
         refunded_minor bigint NOT NULL DEFAULT 0 CHECK (refunded_minor BETWEEN 0 AND amount_minor),
         created_at timestamptz NOT NULL DEFAULT now(),
         capture boolean NOT NULL DEFAULT true,
-        status text COLLATE "C" NOT NULL DEFAULT 'captured' CHECK (status IN ('authorised', 'captured', 'voided')),
+        status text COLLATE "C" NOT NULL DEFAULT 'captured'
+            CHECK (status IN ('unconfirmed', 'declined', 'authorised', 'captured', 'voided')),
         CONSTRAINT charges_refunded_captured CHECK (refunded_minor = 0 OR status = 'captured')
     ) WITH (fillfactor = 80)
     """,
@@ -28,6 +29,14 @@ PSP_DDL = (
         charge_id text COLLATE "C" NOT NULL REFERENCES charges,
         amount_minor bigint NOT NULL CHECK (amount_minor > 0),
         created_at timestamptz NOT NULL DEFAULT now()
+    )
+    """,
+    # Charges that wait for the customer's confirmation (3-D Secure).
+    """
+    CREATE TABLE confirmations (
+        token text COLLATE "C" PRIMARY KEY,
+        charge_id text COLLATE "C" NOT NULL UNIQUE REFERENCES charges,
+        options text COLLATE "C" NOT NULL
     )
     """,
 )
