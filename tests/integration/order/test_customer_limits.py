@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator
 from datetime import timedelta
 
 import pytest
-from order.migrations.versions.v4_customers import LIST_UNFINISHED_ORDERS
 from prometheus_client import REGISTRY
 
 from dockyard import DockyardError
