@@ -74,6 +74,8 @@ MINIMUM := $(VENV)/minimum
 EXAMPLE := $(VENV)/example
 
 SOURCES := libs services lab examples proto docs/builder tests
+# The arguments with which a user selects tests.
+SELECTION = $(filter tests tests/% ./tests% $(CURDIR)/% -k%,$(subst ',,$(subst ",,$(ARGS))))
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
 # The tests start hundreds of processes. Without cached bytecode, each one would compile every module again.
@@ -128,9 +130,12 @@ fmt: $(STAMP) ## Format the code and sort its imports
 .PHONY: check
 check: lint arch types ## Check formatting, lint rules, import contracts and types
 
+# If ARGS has a path or -k, it selects from all the tests that CI runs.
 .PHONY: test
-test: $(STAMP) ## Run the main test suite, against real PostgreSQL and Redis
-	$(BIN)/python -m pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -m 'not sample and not sweep' $(ARGS)
+test: $(STAMP) ## Run the unit tests, and a test of each guarantee and pattern on real PostgreSQL and Redis
+	@trap 'echo; echo "This was a part of the tests. To run all that CI runs: make ci"' EXIT; \
+	  $(BIN)/python -m pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -m 'not sweep' \
+	  --hypothesis-seed=$${DOCKYARD_SEED:-0} $(if $(SELECTION),,$$(grep -o '^tests/[^ ]*' tests/quick.txt)) $(ARGS)
 
 .PHONY: docs
 docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check its links

@@ -34,6 +34,7 @@ from dockyard_cli.system import HOST
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from tests import forked_platform, kept_connections, process_logs, skip_reasons, tracing
 from tests.postgres_servers import running_postgres, server_directory
+from tests.quick_tests import QUICK_TESTS, selects
 from tests.server_processes import start_redis, stop_redis
 from tests.shop_system import SHOP
 from tests.temp_databases import TempDatabaseManager
@@ -178,7 +179,7 @@ def pytest_pycollect_makeitem(name: str) -> Generator[None, Any, Any]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Sort the tests, and keep those of a file in one process, where they share its fixtures."""
+    """Sort the tests, mark the quick ones, and keep those of a file in one process, where they share its fixtures."""
 
     def rank(item: pytest.Item) -> int:
         ranks = (index for index, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
@@ -186,6 +187,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     items.sort(key=rank)
     for item in items:
+        if any(selects(name, item.nodeid) for name in QUICK_TESTS):
+            item.add_marker(pytest.mark.quick)
         if not item.get_closest_marker("xdist_group") and not item.get_closest_marker("sweep"):
             item.add_marker(pytest.mark.xdist_group(str(item.path)))
 

@@ -111,10 +111,11 @@ CI_STAGES = (
         "make pins-check",
         overlaps=True,
     ),
+    Stage("test", "The unit tests, and a test of each guarantee and pattern on real servers", "make test"),
     Stage(
-        "test",
-        "The main test suite, and crashes and faults: every coordination mode, kind of crash point and kind of fault",
-        "make test ARGS=\"-m 'not sweep' --hypothesis-seed=$DOCKYARD_SEED\"",
+        "test-rest",
+        "The other tests, and crashes and faults: every coordination mode, kind of crash point and kind of fault",
+        f"{PARALLEL_PYTEST} --no-loadscope-reorder -m 'not quick and not sweep' --hypothesis-seed=$DOCKYARD_SEED",
         timeout_minutes=60,
     ),
 )

@@ -1,6 +1,6 @@
 """Tests of the Docker Compose deployment: first start, upgrade, rollback, backup, restore and replicas.
 
-They build images and need a Docker engine, so the stage `compose` runs them and `make test` does not.
+They build images and need a Docker engine, so the stage `compose` runs them and CI does not.
 """
 
 import json

@@ -1,6 +1,6 @@
 """Tests of the gateway in Docker Compose: limits, forwarded headers, streams, balancing and slow clients.
 
-They need a Docker engine, so the stage `compose` runs them and `make test` does not.
+They need a Docker engine, so the stage `compose` runs them and CI does not.
 """
 
 import json

@@ -1,6 +1,6 @@
 """Tests that every failure and overload drill passes, in a short run that includes its unprotected control run.
 
-Each drill saturates the machine for minutes, so the stage `drills` runs this file and `make test` does not.
+Each drill saturates the machine for minutes, so the stage `drills` runs this file and CI does not.
 """
 
 import subprocess

@@ -21,7 +21,7 @@ CLOCK = SystemClock()
 COORDINATION_MODES = (*CHECKOUT_SAGAS, "choreographed")
 NEXT_REPLICA = {"order": "order-2", "order-2": "order-3", "order-3": "order"}
 
-pytestmark = [pytest.mark.sample, pytest.mark.xdist_group("replicas")]
+pytestmark = pytest.mark.xdist_group("replicas")
 
 
 @pytest.fixture(scope="module")

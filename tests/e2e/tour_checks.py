@@ -1,4 +1,4 @@
-"""A test of the whole tour. It takes many minutes, so the stage `tour` runs this file and `make test` does not."""
+"""A test of the whole tour. It takes many minutes, so the stage `tour` runs this file and CI does not."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Checks of the CLI with an embedded service. They start many processes, so `make test` omits them."""
+"""Checks of the CLI with an embedded service. They start many processes, so CI omits them."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""A check that follows the tutorial from its first line to its last. It installs from PyPI, so `make test` omits it.
+"""A check that follows the tutorial from its first line to its last. It installs from PyPI, so CI omits it.
 
 It writes each code block that has a file name, runs each shell block, and compares the output with the block below it.
 """

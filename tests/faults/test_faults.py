@@ -45,7 +45,7 @@ Fault = Callable[[FaultyPlatform], None]
 
 def sample_one(sampled: object, cases: Iterable[object]) -> list[object]:
     """Mark the cases of one kind of fault, so that CI runs `sampled` and the stage `sweep` runs the others."""
-    return [pytest.param(case, marks=pytest.mark.sample if case == sampled else pytest.mark.sweep) for case in cases]
+    return [pytest.param(case, marks=() if case == sampled else pytest.mark.sweep) for case in cases]
 
 
 def hold_fault(seconds: float) -> None:
@@ -149,7 +149,6 @@ BROKER_OUTAGES = (redis_flushed_while_a_consumer_is_down, redis_unreachable, red
 
 
 @pytest.mark.sweep_except("connections_to_postgres_reset", "redis_partly_lost", "redis_unresponsive")
-@pytest.mark.sample
 @pytest.mark.parametrize("fault", TRANSPARENT_FAULTS, ids=lambda fault: fault.__name__)
 def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform) -> None:
     before = faulty.pids()
@@ -180,7 +179,6 @@ def test_stays_consistent_while_a_participant_is_unreachable(service: str, fault
     assert_consistent(faulty, traffic)
 
 
-@pytest.mark.sample
 def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) -> None:
     """Check that a payment provider outage opens the circuit breaker, and that all orders still get confirmed."""
     payment = faulty.platform.admin_urls["payment"]
@@ -216,7 +214,6 @@ def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: Faulty
     assert_consistent(faulty, traffic)
 
 
-@pytest.mark.sample
 def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None:
     """Check that orders stay consistent and no service crashes while the disk of PostgreSQL, Redis and logs is full."""
     with small_disk(server_directory / "faulty", megabytes=600) as disk:
@@ -238,7 +235,6 @@ def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None
             platform.down()
 
 
-@pytest.mark.sample
 def test_no_order_is_lost_when_each_process_is_killed(faulty: FaultyPlatform) -> None:
     with faulty.run_traffic() as traffic:
         for service in faulty.harness.services:
@@ -255,7 +251,6 @@ def has_executed(url: str) -> bool:
     return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', metrics) is not None
 
 
-@pytest.mark.sample
 def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: FaultyPlatform) -> None:
     """Check that no order is rejected when one of two replicas of inventory, payment and shipping is killed.
 
@@ -294,7 +289,6 @@ def test_orders_succeed_despite_clock_skew(minutes: int, faulty: FaultyPlatform)
         assert_consistent(faulty, traffic)
 
 
-@pytest.mark.sample
 def test_an_orphaned_prepared_transaction_blocks_no_other_product(faulty: FaultyPlatform) -> None:
     """Check that an abandoned prepared transaction that locks one product does not block orders for the others."""
     faulty.harness.create_product("locked", on_hand=1)
@@ -319,7 +313,6 @@ async def execute_in_inventory(faulty: FaultyPlatform, *statements: str) -> None
         await connection.close()
 
 
-@pytest.mark.sample
 def test_all_coordination_modes_can_contend_for_one_product(faulty: FaultyPlatform) -> None:
     """Check that bursts of orders in all modes for one product are confirmed.
 

@@ -5,6 +5,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.quick_tests import selects
+
 
 class StaleMutantError(ValueError):
     """Error raised when a mutation test's text replacement or test no longer fits the source code."""
@@ -49,5 +51,5 @@ class Mutant:
         """Raise `StaleMutantError` unless the mutant fits the source tree at `root`, and CI runs each of its tests."""
         self.apply((root / self.path).read_text(encoding="utf-8"))
         for test in self.tests:
-            if not any(found == test or found.startswith((f"{test}::", f"{test}[")) for found in ci_tests):
+            if not any(selects(test, found) for found in ci_tests):
                 raise StaleMutantError(f"mutant {self.name!r} names {test}, which CI does not run; name another test")

@@ -78,7 +78,6 @@ async def release(deployment: Deployment, directory: Path, edits: Sequence[Edit]
     await assert_clean(deployment)
 
 
-@pytest.mark.sample
 async def test_all_safe_changes_in_one_release(deployment: Deployment, tmp_path: Path) -> None:
     names = ("new step and action", "new field", "upcast event", "new event type", "live migration")
     await release(deployment, tmp_path, [edit for name in names for edit in SAFE_CHANGES[name]], "coordinator first")

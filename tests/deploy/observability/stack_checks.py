@@ -1,6 +1,6 @@
 """Tests of deploy/observability with a running platform, collector, Jaeger and Prometheus.
 
-The first run builds Jaeger, which is slow, so the stage `observability` runs them and `make test` does not.
+The first run builds Jaeger, which is slow, so the stage `observability` runs them and CI does not.
 """
 
 import json

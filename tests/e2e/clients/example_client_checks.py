@@ -1,6 +1,6 @@
 """Tests that generate, compile and run the Go and TypeScript example clients against a real platform.
 
-Compiling is slow, so the stage `clients` runs this file and `make test` does not. Downloads stay in the Go and npm
+Compiling is slow, so the stage `clients` runs this file and CI does not. Downloads stay in the Go and npm
 caches.
 """
 

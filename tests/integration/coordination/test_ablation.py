@@ -44,7 +44,7 @@ def ablated_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHar
 @pytest.mark.parametrize(
     ("safeguard", "coordination", "case"),
     [
-        pytest.param(*ablation, marks=pytest.mark.sample if ablation in SAMPLE_ABLATIONS else pytest.mark.sweep)
+        pytest.param(*ablation, marks=() if ablation in SAMPLE_ABLATIONS else pytest.mark.sweep)
         for ablation in ABLATIONS
     ],
     ids=[f"{safeguard}-{coordination}-{case.__name__}" for safeguard, coordination, case in ABLATIONS],

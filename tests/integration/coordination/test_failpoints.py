@@ -156,7 +156,7 @@ SAMPLE_POINTS = _choose_sample(CRASH_POINTS)
 
 def _marks(coordination: str, *, is_sampled: bool) -> list[pytest.MarkDecorator]:
     """Return the markers of a case. In the stage `sweep`, each coordination mode can run in a separate process."""
-    return [pytest.mark.sample] if is_sampled else [pytest.mark.sweep, pytest.mark.xdist_group(coordination)]
+    return [] if is_sampled else [pytest.mark.sweep, pytest.mark.xdist_group(coordination)]
 
 
 def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) -> dict[str, Any]:

@@ -66,7 +66,7 @@ WAIT_CRASHES = [
 
 def _marks(case: tuple[str, ...]) -> list[pytest.MarkDecorator]:
     if case in SAMPLE:
-        return [pytest.mark.sample, pytest.mark.xdist_group("orchestrated")]  # With test_three_d_secure.py.
+        return [pytest.mark.xdist_group("orchestrated")]  # With test_three_d_secure.py.
     return [pytest.mark.sweep, pytest.mark.xdist_group(case[0])]
 
 

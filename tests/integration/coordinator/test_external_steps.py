@@ -190,7 +190,6 @@ async def test_abort_during_a_call_compensates_its_result(agency: Agency, airlin
     assert airline.refunds == [(1, "changed-mind")]
 
 
-@pytest.mark.sample
 async def test_calls_that_time_out_and_land_late_are_compensated(airline: Airline, settings: ServiceSettings) -> None:
     may_issue = airline.pause("request")
     async with Agency(airline, timeout_seconds=0.01).running(settings) as agency:

@@ -87,7 +87,7 @@ def banking(issuer: Issuer) -> Iterator[RunningSystem]:
 
 @pytest.mark.parametrize(
     ("state", "point"),
-    [pytest.param(*crash, marks=pytest.mark.sample if crash == SAMPLE else pytest.mark.sweep) for crash in CRASHES],
+    [pytest.param(*crash, marks=() if crash == SAMPLE else pytest.mark.sweep) for crash in CRASHES],
 )
 def test_crash_leaves_one_card_which_a_compensation_closes(
     banking: RunningSystem, issuer: Issuer, state: str, point: str, record_property: Callable[[str, object], None]

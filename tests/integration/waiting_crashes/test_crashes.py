@@ -96,7 +96,7 @@ def _run_loan(system: RunningSystem, crash: Crash) -> str:
 
 @pytest.mark.parametrize(
     "crash",
-    [pytest.param(crash, marks=pytest.mark.sample if crash in SAMPLE else pytest.mark.sweep) for crash in CRASHES],
+    [pytest.param(crash, marks=() if crash in SAMPLE else pytest.mark.sweep) for crash in CRASHES],
     ids=lambda crash: f"{crash.event}-{crash.point}{'-late' * crash.is_armed_late}",
 )
 def test_crash_does_not_change_the_outcome(
