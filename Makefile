@@ -145,6 +145,10 @@ docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check i
 bench: $(CLI) ## Measure finished orders per second, latency and CPU per order
 	$(BIN)/dockyard bench $(ARGS)
 
+.PHONY: costs
+costs: $(CLI) ## Count the statements, commits, tasks and calls of a saga and an order, and compare them with the accepted figures
+	@$(BIN)/python -m lab.benchmarks.costs $(ARGS)
+
 .PHONY: ci
 ci: ## Run the checks of every commit, as CI does
 	@.ci/run $(ARGS)
@@ -182,6 +186,11 @@ proto-accept: $(STAMP)
 .PHONY: api-accept
 api-accept: $(STAMP)
 	$(BIN)/python -m docs.builder.public_api
+
+# Accept the counts of `make costs` into lab/benchmarks/costs/figures.txt; give the reason for a rise in the commit.
+.PHONY: costs-accept
+costs-accept: $(CLI)
+	@$(BIN)/python -m lab.benchmarks.costs --accept $(ARGS)
 
 # Regenerate the expected output in tests/transcripts; review the diff afterwards.
 .PHONY: transcripts
@@ -222,7 +231,7 @@ mutants: $(STAMP)
 # Measure the same four-step saga on Dockyard, Restate and DBOS; needs npm.
 .PHONY: bench-peers
 bench-peers: $(STAMP)
-	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(PEERS) && $(BIN)/python -m tests.workflow_engine_benchmark $(ARGS); \
+	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(PEERS) && $(BIN)/python -m lab.benchmarks.peers $(ARGS); \
 	else echo "bench-peers skipped: install npm, which is needed to get the Restate server."; fi
 
 # Regenerate the pinned requirements; UPGRADE=--upgrade selects the newest versions.

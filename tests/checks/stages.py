@@ -112,6 +112,7 @@ CI_STAGES = (
         overlaps=True,
     ),
     Stage("test", "The unit tests, and a test of each guarantee and pattern on real servers", "make test"),
+    Stage("costs", "The counts of a saga, an order and the idle shop have not risen", "make costs"),
     Stage(
         "test-rest",
         "The other tests, and crashes and faults: every coordination mode, kind of crash point and kind of fault",

@@ -14,8 +14,10 @@ import asyncpg
 
 # The environment variable with a JSON object of database URLs by name.
 DATABASES = "PEERS_DATABASES"
-# The environment variable that makes the Dockyard service use group commit, unless it is empty.
-GROUP_COMMIT = "PEERS_GROUP_COMMIT"
+# The environment variable with the form of the saga that the Dockyard service runs.
+FORM = "PEERS_FORM"
+# The default form of an external step; `idempotent=True`; and that with group commit for the saga's start.
+FORMS = DEFAULT, IDEMPOTENT, GROUPED = "default", "idempotent", "grouped"
 CONFIRMED, REJECTED = "confirmed", "rejected"
 ORDERS_PER_REJECTION = 10
 CONNECTIONS_MAX = 16

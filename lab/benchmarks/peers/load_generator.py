@@ -9,13 +9,13 @@ from itertools import count
 from dockyard.db.postgres import connect
 from dockyard.runtime.clock import SystemClock
 from dockyard_cli.system import HOST
+from lab.benchmarks.peers.checkout_steps import CONFIRMED, DDL_BY_DATABASE, REJECTED, is_rejected
 from lab.load.http_client import HttpConnection, encode_post
 from lab.load.machine import read_tree_cpu_seconds
 from lab.load.sql_baseline import BaselineResult, run_load, summarise_latencies
-from tests.waiting import WAIT_TIMEOUT_SECONDS
-from tests.workflow_engine_benchmark.checkout_steps import CONFIRMED, DDL_BY_DATABASE, REJECTED, is_rejected
 
 WARM_UP_SECONDS_MAX = 1.0
+RESPONSE_TIMEOUT_SECONDS = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +25,13 @@ class RunningEngine:
     port: int
     path: str
     pids: Sequence[int]
+
+    async def place_order(self, connection: HttpConnection, number: int) -> None:
+        """Run one saga. Raises AssertionError if the response does not have the order's expected status."""
+        request = encode_post(HOST, self.path, b'{"number":%d}' % number, key=f"order-{number}")
+        response = await connection.send(request, RESPONSE_TIMEOUT_SECONDS)
+        expected = REJECTED if is_rejected(number) else CONFIRMED
+        assert response.status == 200 and json.loads(response.body) == expected, (self, number, response)
 
 
 class LoadGenerator:
@@ -47,10 +54,7 @@ class LoadGenerator:
 
         async def place_order(number: int) -> None:
             connection = idle.pop()
-            request = encode_post(HOST, engine.path, b'{"number":%d}' % number, key=f"order-{number}")
-            response = await connection.send(request, WAIT_TIMEOUT_SECONDS)
-            expected = REJECTED if is_rejected(number) else CONFIRMED
-            assert response.status == 200 and json.loads(response.body) == expected, (engine, number, response)
+            await engine.place_order(connection, number)
             self._finished.add(number)
             idle.append(connection)
 

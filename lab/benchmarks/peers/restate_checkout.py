@@ -2,7 +2,7 @@
 
 import restate
 
-from tests.workflow_engine_benchmark.checkout_steps import CheckoutSteps, checkout
+from lab.benchmarks.peers.checkout_steps import CheckoutSteps, checkout
 
 steps = CheckoutSteps()
 orders = restate.Service("orders")

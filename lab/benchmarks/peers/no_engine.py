@@ -1,6 +1,6 @@
 """The checkout's steps without an engine. This shows their own cost; a crash would leave orders unfinished."""
 
-from tests.workflow_engine_benchmark.checkout_steps import CheckoutSteps, asgi_app, checkout
+from lab.benchmarks.peers.checkout_steps import CheckoutSteps, asgi_app, checkout
 
 steps = CheckoutSteps()
 

@@ -2,7 +2,7 @@
 
 from dbos import DBOS, SetWorkflowID
 
-from tests.workflow_engine_benchmark.checkout_steps import CheckoutSteps, asgi_app, checkout, database_urls
+from lab.benchmarks.peers.checkout_steps import CheckoutSteps, asgi_app, checkout, database_urls
 
 steps = CheckoutSteps()
 

@@ -1,75 +1,59 @@
 """A benchmark of the same four-step saga on Dockyard, Restate and DBOS (`make bench-peers`).
 
-Dockyard runs with and without group commit. Each round measures every engine at each load, in alternating order.
+Dockyard runs the saga in three forms. Each round measures every engine at each load, in alternating order.
 Progress goes to stderr, and a Markdown table to stdout. The benchmark fails if a response or an effect in the databases
 is wrong. See docs/performance.md.
 """
 
 import argparse
 import json
-import secrets
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import asdict
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import uvloop
 
-from dockyard.db.postgres import connect
 from dockyard_cli import print_stderr
-from dockyard_cli.local.database_provisioning import DatabaseSpec, provision_databases
-from dockyard_cli.local.postgres import PID_FILE
-from lab.load.machine import describe_machine, format_machine
-from lab.load.sql_baseline import BaselineResult
-from tests.postgres_servers import private_postgres, server_directory
-from tests.workflow_engine_benchmark.checkout_steps import DDL_BY_DATABASE
-from tests.workflow_engine_benchmark.engine_launcher import EngineLauncher
-from tests.workflow_engine_benchmark.load_generator import LoadGenerator, RunningEngine
-from tests.workflow_engine_benchmark.report import (
+from lab.benchmarks.peers.checkout_steps import FORMS
+from lab.benchmarks.peers.databases import create_databases, run_postgres
+from lab.benchmarks.peers.engine_launcher import EngineLauncher
+from lab.benchmarks.peers.load_generator import LoadGenerator, RunningEngine
+from lab.benchmarks.peers.report import (
     CLIENTS,
     DBOS,
-    DOCKYARD,
-    DOCKYARD_GROUPED,
+    DOCKYARD_NAMES,
+    FASTAPI,
     NO_ENGINE,
     RESTATE,
     ResultsByEngine,
     format_table,
     save_chart,
 )
+from lab.load.machine import describe_machine, format_machine
+from lab.load.sql_baseline import BaselineResult
 
 
 async def run_benchmark(rounds: int, seconds: float) -> ResultsByEngine:
     """Start PostgreSQL, with fsync on, and the engines. Return the results of every round."""
     with ExitStack() as stack:
         print_stderr("starting PostgreSQL and the engines")
-        directory = stack.enter_context(server_directory())
-        # Each engine has its own pool for each database.
-        urls = await create_databases(stack.enter_context(private_postgres(directory, "data", max_connections="500")))
-        load = LoadGenerator(urls, int((directory / "data" / PID_FILE).read_text().split()[0]))
-        launcher = EngineLauncher(stack, directory, urls)
+        directory = Path(stack.enter_context(TemporaryDirectory(prefix="dockyard-peers-")))
+        admin_url, postgres_pid = stack.enter_context(run_postgres(directory))
+        urls = await create_databases(admin_url, (*FORMS, "dbos"))
+        load, launcher = LoadGenerator(urls, postgres_pid), EngineLauncher(stack, directory, urls)
         engines = {
-            DOCKYARD: await launcher.dockyard("dockyard", group_commit=False),
-            DOCKYARD_GROUPED: await launcher.dockyard("dockyard_grouped", group_commit=True),
+            **{name: await launcher.dockyard(form) for form, name in DOCKYARD_NAMES.items()},
             RESTATE: await launcher.restate(),
             DBOS: await launcher.serve("dbos_checkout"),
+            FASTAPI: await launcher.fastapi(),
             NO_ENGINE: await launcher.serve("no_engine"),
         }
         results = await run_rounds(load, engines, rounds, seconds)
         print_stderr(f"all {await load.check_effects():,} sagas had the correct response and effects")
     return results
-
-
-async def create_databases(admin_url: str) -> Mapping[str, str]:
-    """Create a database for each step and for the state of Dockyard and DBOS, and return their URLs by name."""
-    names = (*DDL_BY_DATABASE, "dockyard", "dockyard_grouped", "dbos")
-    specs = [DatabaseSpec(name, f"peers_{name}", secrets.token_hex()) for name in names]
-    urls = {name: found.service for name, found in (await provision_databases(admin_url, specs)).items()}
-    for name, ddl in DDL_BY_DATABASE.items():
-        connection = await connect(urls[name])
-        await connection.execute(ddl)
-        await connection.close()
-    return urls
 
 
 async def run_rounds(
@@ -89,7 +73,7 @@ async def run_rounds(
 
 
 def main(arguments: Sequence[str]) -> None:
-    parser = argparse.ArgumentParser(prog="python -m tests.workflow_engine_benchmark", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m lab.benchmarks.peers", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="number of rounds (default: 3)")
     parser.add_argument("--seconds", type=float, default=4.0, help="duration of each measurement (default: 4)")
     parser.add_argument("--json", action="store_true", help="print every measurement as JSON instead of the table")

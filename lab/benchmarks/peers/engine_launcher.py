@@ -6,23 +6,25 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import httpx
 
 from dockyard.auth import DevelopmentIssuer
+from dockyard_cli.local.child_process import ChildProcessSpec, start_child
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from tests.waiting import until
-from tests.workflow_engine_benchmark.checkout_steps import DATABASES, GROUP_COMMIT
-from tests.workflow_engine_benchmark.load_generator import RunningEngine
+from lab.benchmarks.peers.checkout_steps import DATABASES, FORM
+from lab.benchmarks.peers.load_generator import RunningEngine
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 ENVIRONMENT = ROOT / ".venv" / "peers"
 # Restate's default of 24 partitions wastes CPU on a small machine.
 RESTATE_PARTITIONS = 4
+START_TIMEOUT_SECONDS = 120.0
+POLL_INTERVAL_SECONDS = 0.1
 
 
 class EngineLauncher:
@@ -42,15 +44,29 @@ class EngineLauncher:
         port = free_port()
         server_options = ["--host", HOST, "--port", str(port), "--loop", "uvloop", "--log-level", "error"]
         argv = [str(ENVIRONMENT / "bin" / "granian"), *server_options, *(options or ("--interface", "asginl"))]
-        pid = self._start(module, [*argv, f"tests.workflow_engine_benchmark.{module}:app"], self._environ)
-        await until(lambda: _is_listening(port))
+        pid = self._start(module, [*argv, f"lab.benchmarks.peers.{module}:app"], self._environ)
+        await _wait_until(lambda: _is_listening(port))
         return RunningEngine(port, "/", [pid])
 
-    async def dockyard(self, database: str, *, group_commit: bool) -> RunningEngine:
-        """Migrate and start the Dockyard service, as in production. Raises TimeoutError if it does not start."""
+    async def fastapi(self) -> RunningEngine:
+        """Serve the steps with FastAPI and uvicorn, as Dockyard does. Raises TimeoutError if that does not start."""
+        port = free_port()
+        options = ["--host", HOST, "--port", str(port), "--loop", "uvloop", "--http", "httptools", "--no-access-log"]
+        argv = [sys.executable, "-m", "uvicorn", *options, "lab.benchmarks.peers.fastapi_checkout:app"]
+        pid = self._start("fastapi", argv, self._environ)
+        await _wait_until(lambda: _is_listening(port))
+        return RunningEngine(port, "/orders", [pid])
+
+    async def dockyard(self, form: str, entry_point: Sequence[str] = ("dockyard",)) -> RunningEngine:
+        """Migrate and start the Dockyard service, as in production. Raises TimeoutError if it does not start.
+
+        Args:
+            form: One of `FORMS`, which is also the name of the service's database.
+            entry_point: The module that runs the service, and its arguments.
+        """
         port = free_port()
         settings = {
-            "DATABASE_URL": self._database_urls[database],
+            "DATABASE_URL": self._database_urls[form],
             "HTTP_PORT": port,
             "ADMIN_HTTP_PORT": free_port(),
             "AUTH_DEVELOPMENT_KEY": DevelopmentIssuer().public_key,  # For the admin API.
@@ -59,14 +75,14 @@ class EngineLauncher:
         }
         environ = {
             **self._environ,
-            GROUP_COMMIT: "true" if group_commit else "",
+            FORM: form,
             "PYTHONPATH": os.pathsep.join([str(ROOT), str(Path(__file__).parent)]),
             **{f"DOCKYARD_CHECKOUT_{name}": str(value) for name, value in settings.items()},
         }
-        argv = [sys.executable, "-m", "dockyard", "dockyard_checkout"]
-        await asyncio.to_thread(subprocess.run, [*argv, "migrate"], env=environ, stdout=subprocess.DEVNULL, check=True)
-        pid = self._start(database, argv, environ)
-        await until(lambda: _is_listening(port))
+        migrate = [sys.executable, "-m", "dockyard", "dockyard_checkout", "migrate"]
+        await asyncio.to_thread(subprocess.run, migrate, env=environ, stdout=subprocess.DEVNULL, check=True)
+        pid = self._start(form, [sys.executable, "-m", *entry_point, "dockyard_checkout"], environ)
+        await _wait_until(lambda: _is_listening(port))
         return RunningEngine(port, "/orders", [pid])
 
     async def restate(self) -> RunningEngine:
@@ -88,7 +104,7 @@ class EngineLauncher:
         (server,) = ENVIRONMENT.glob("node_modules/@restatedev/restate-server-*/bin/restate-server")
         environ = {f"RESTATE_{name}": str(value) for name, value in settings.items()}
         pid = self._start("restate", [str(server), "--no-logo"], environ)
-        await until(lambda: _try_register(admin, service.port), interval_seconds=0.25)
+        await _wait_until(lambda: _try_register(admin, service.port))
         return RunningEngine(ingress, "/orders/place", [pid, *service.pids])
 
     def _start(self, name: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:
@@ -97,15 +113,18 @@ class EngineLauncher:
 
 @contextmanager
 def _running(argv: Sequence[str], environ: Mapping[str, str], log: Path) -> Iterator[int]:
-    with (
-        log.open("wb") as output,
-        subprocess.Popen(argv, env=environ, stdout=output, stderr=output, start_new_session=True) as process,
-    ):
+    with start_child(ChildProcessSpec(argv, log, signal.SIGKILL, environ)) as process:
         try:
             yield process.pid
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
+
+
+async def _wait_until(condition: Callable[[], Awaitable[bool]]) -> None:
+    async with asyncio.timeout(START_TIMEOUT_SECONDS):
+        while not await condition():  # noqa: ASYNC110  # Another process sends no event.
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
 
 async def _is_listening(port: int) -> bool:

@@ -5,14 +5,19 @@ from itertools import product
 from pathlib import Path
 from statistics import median
 
-from lab.charts import BLUE, GREEN, ORANGE, SKY, create_figure, save_figure, set_categories
+from lab.benchmarks.peers.checkout_steps import DEFAULT, GROUPED, IDEMPOTENT
+from lab.charts import BLUE, GREEN, ORANGE, PURPLE, SKY, create_figure, save_figure, set_categories
 from lab.load.sql_baseline import BaselineResult
 
 CLIENTS = (1, 16, 64)
-DOCKYARD, RESTATE, DBOS, NO_ENGINE = "Dockyard", "Restate", "DBOS", "No engine"
-DOCKYARD_GROUPED = "Dockyard with group commit"
-COLOURS = {DOCKYARD: SKY, DOCKYARD_GROUPED: BLUE, RESTATE: ORANGE, DBOS: GREEN}
-BAR_WIDTH = 0.21
+RESTATE, DBOS, FASTAPI, NO_ENGINE = "Restate", "DBOS", "FastAPI, no engine", "No engine"
+DOCKYARD_NAMES = {
+    DEFAULT: "Dockyard, default steps",
+    IDEMPOTENT: "Dockyard, idempotent steps",
+    GROUPED: "Dockyard, idempotent steps, group commit",
+}
+COLOURS = dict(zip((*DOCKYARD_NAMES.values(), RESTATE, DBOS), (PURPLE, SKY, BLUE, ORANGE, GREEN), strict=True))
+BAR_WIDTH = 0.17
 
 # The result of each round, by engine and number of clients.
 ResultsByEngine = Mapping[str, Mapping[int, Sequence[BaselineResult]]]
@@ -26,7 +31,7 @@ def format_table(results: ResultsByEngine) -> str:
     ]
     for name, loads in results.items():
         rows.append([name, *(_format_medians(loads[clients]) for clients in CLIENTS)])
-    for peer, own in product((RESTATE, DBOS), (DOCKYARD, DOCKYARD_GROUPED)):
+    for peer, own in product((RESTATE, DBOS), DOCKYARD_NAMES.values()):
         ratios = [_format_ratios(results[own][clients], results[peer][clients]) for clients in CLIENTS]
         rows.append([f"{own} / {peer} (range)", *ratios])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)

@@ -1,0 +1,53 @@
+"""The benchmark's PostgreSQL server, and its databases."""
+
+import os
+import secrets
+import signal
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+from dockyard.db.postgres import connect
+from dockyard.runtime.clock import SystemClock
+from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local import postgres
+from dockyard_cli.local.child_process import server_user
+from dockyard_cli.local.database_provisioning import DatabaseSpec, provision_databases
+from dockyard_cli.local.polling import last_error_line, wait_until
+from dockyard_cli.local.ports import free_port
+from lab.benchmarks.peers.checkout_steps import DDL_BY_DATABASE
+
+PREFIX = "peers_"
+START_TIMEOUT_SECONDS = 60.0
+# Each engine has its own pool for each database.
+SETTINGS = (("max_connections", "700"),)
+
+
+@contextmanager
+def run_postgres(directory: Path) -> Iterator[tuple[str, int]]:
+    """Run a new server, with fsync on, during a `with` block. Yield its admin URL and its process id."""
+    directory.chmod(0o711)  # Under root, PostgreSQL runs as another user.
+    user, log = server_user(), directory / "postgres.log"
+    binaries = postgres.ensure_accessible(postgres.find_binaries(os.environ["PATH"]), user, directory / "installed")
+    config = postgres.PostgresConfig(directory / "data", log, free_port(), secrets.token_hex(), user, SETTINGS)
+    postgres.init_data_directory(binaries, config, sync=False)
+    with postgres.spawn_postgres(binaries, config) as server:
+        try:
+            if not wait_until(
+                lambda: postgres.accepts_connections(config.data, server.pid), SystemClock(), START_TIMEOUT_SECONDS
+            ):
+                raise HostEnvironmentError(f"PostgreSQL did not start: {last_error_line(log)}")
+            yield config.admin_url, server.pid
+        finally:
+            server.send_signal(signal.SIGINT)
+
+
+async def create_databases(admin_url: str, engines: Iterable[str]) -> Mapping[str, str]:
+    """Create a database for each step and for the state of each of `engines`, and return their URLs by name."""
+    specs = [DatabaseSpec(name, PREFIX + name, secrets.token_hex()) for name in (*DDL_BY_DATABASE, *engines)]
+    urls = {name: found.service for name, found in (await provision_databases(admin_url, specs)).items()}
+    for name, ddl in DDL_BY_DATABASE.items():
+        connection = await connect(urls[name])
+        await connection.execute(ddl)
+        await connection.close()
+    return urls
