@@ -19,12 +19,17 @@ from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFa
 from dockyard.runtime.clock import Clock
 from tests import kept_connections
 from tests.tokens import AUTH_SETTINGS, bearer
-from tests.waiting import until
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 COUNT_LOCK_WAITERS = """
     SELECT count(*) FROM pg_stat_activity
      WHERE datname = current_database() AND wait_event_type = 'Lock' AND now() - query_start > interval '150 ms'
 """
+# For a test that is not about timeouts. On a slow machine, a burst of invocations waits for its turn, or for a locked
+# row, for longer than the defaults allow.
+LONG_TIMEOUTS: dict[str, Any] = dict.fromkeys(
+    ("breakpoint_seconds", "handler_timeout_seconds", "database_statement_timeout_seconds"), WAIT_TIMEOUT_SECONDS
+)
 
 
 @dataclass(frozen=True)

@@ -45,6 +45,8 @@ async def test_a_replica_frozen_inside_a_pivot_does_not_block_the_takeover(make_
     replica = await asyncio.create_subprocess_exec(sys.executable, "-m", __name__, url, stdout=asyncio.subprocess.PIPE)
     try:
         assert replica.stdout is not None
+        # The imports take seconds of CPU time, and cannot hang.
+        assert await replica.stdout.readline() == b"imported\n"
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             assert await replica.stdout.readline() == b"still in the transaction\n"
         async with run_service(service, url, background_tasks=True) as survivor:
@@ -63,4 +65,5 @@ async def run_frozen_replica(url: str) -> None:
 
 
 if __name__ == "__main__":
+    os.write(1, b"imported\n")
     asyncio.run(run_frozen_replica(sys.argv[1]))

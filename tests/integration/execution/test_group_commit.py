@@ -13,7 +13,8 @@ from dockyard.db import Connection
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Entry, Hotel, Rooms
-from tests.running_service import RunningService, describe, rows, run_service, together
+from tests.integration.participant.hotels import service as hotels_service
+from tests.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
 
 
 async def commit(tx: Transaction) -> None:
@@ -99,8 +100,12 @@ async def test_a_group_is_one_transaction_even_if_handlers_reject_before_they_wr
     assert await rows(hotels_url, "SELECT count(DISTINCT xmin::text) FROM dockyard.barrier") == [(1,)]
 
 
-async def test_a_locked_row_delays_only_the_invocations_of_a_group_that_need_it(hotels: RunningService) -> None:
-    async with asyncio.TaskGroup() as group, hotels.locking("SELECT FROM hotels WHERE name = 'alpha' FOR UPDATE"):
+async def test_a_locked_row_delays_only_the_invocations_of_a_group_that_need_it(hotels_url: str) -> None:
+    async with (
+        run_service(hotels_service, hotels_url, **LONG_TIMEOUTS) as hotels,
+        asyncio.TaskGroup() as group,
+        hotels.locking("SELECT FROM hotels WHERE name = 'alpha' FOR UPDATE"),
+    ):
         waiters = [group.create_task(hotels.execute(BLOCK, f"t{number}", Rooms(count=0))) for number in range(20)]
         await hotels.execute(BLOCK, "other", Rooms("beta"))
         await hotels.execute(RESERVE, "other", Rooms("beta"))

@@ -1,4 +1,7 @@
-"""G13: each bad handler runs as every kind of handler, beside healthy invocations and at the default timeouts."""
+"""G13: each bad handler runs as every kind of handler, beside healthy invocations.
+
+The handlers that hang run at the default timeouts.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
@@ -29,7 +32,7 @@ from dockyard.execution.barrier import Operation
 from tests.conftest import DatabaseFactory
 from tests.integration.execution.bad_handlers import CATALOGUE, QUICK, SEED_SQL, abandoned, handle, tenant
 from tests.participant_commands import UNDO, make_command, send_batch, summarise
-from tests.running_service import RunningService, describe, run_service, together
+from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
@@ -200,9 +203,9 @@ KINDS = (*DIRECT_KINDS, after_hook, local_step, pivot, on_failure, subscriber, p
 @pytest.fixture
 def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
     @asynccontextmanager
-    async def run(service: Service[Any]) -> AsyncIterator[RunningService]:
+    async def run(service: Service[Any], **settings: Any) -> AsyncIterator[RunningService]:
         url = await make_database("notes", seed_sql=SEED_SQL)
-        settings: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": "notes"}
+        settings |= {"redis_url": clean_redis, "redis_namespace": "notes"}
         settings["group_commit_timeout_seconds"] = ServiceSettings.model_fields["group_commit_timeout_seconds"].default
         async with run_service(service, url, background_tasks=True, **settings) as running:
             yield running
@@ -210,13 +213,15 @@ def run_notes(make_database: DatabaseFactory, clean_redis: str) -> Any:
     return run
 
 
-async def check_isolation(run_notes: Any, kind: Any, bad_names: Collection[str], *, group_commit: bool) -> None:
+async def check_isolation(
+    run_notes: Any, kind: Any, bad_names: Collection[str], *, group_commit: bool, **settings: Any
+) -> None:
     service = Service("notes")
     invoke = kind(service, group_commit=group_commit)
     abandoned.clear()
     names = [name for number, bad_name in enumerate(bad_names) for name in (bad_name, f"healthy-{number}")]
 
-    async with run_notes(service) as running:
+    async with run_notes(service, **settings) as running:
         outcomes = await together(*(invoke(running, name) for name in names))
         await invoke(running, "healthy-last")
         if abandoned:
@@ -246,7 +251,7 @@ async def check_isolation(run_notes: Any, kind: Any, bad_names: Collection[str],
 @pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
 @pytest.mark.parametrize("kind", KINDS)
 async def test_handlers_that_fail_harm_no_other_invocation(run_notes: Any, kind: Any, group_commit: bool) -> None:
-    await check_isolation(run_notes, kind, QUICK, group_commit=group_commit)
+    await check_isolation(run_notes, kind, QUICK, group_commit=group_commit, **LONG_TIMEOUTS)
 
 
 @pytest.mark.sweep_except("action-grouped", "pivot-alone")
