@@ -44,12 +44,13 @@ SESSION_SETTINGS = f"""
 _DUPLICATE_TABLE = "42P07"
 # The SQLSTATE of `RAISE`, with which a migration refuses a database.
 _RAISED = "P0001"
-_ONLY_A_BLOCK = "a migration of its own, whose `upgrade` is one `with op.get_context().autocommit_block():`"
+_ONLY_A_BLOCK = "a migration of its own, whose `upgrade` is a single `with op.get_context().autocommit_block():`"
 _REMEDIES = {
     "25001": f"move that statement to {_ONLY_A_BLOCK}",
     "42501": "set DATABASE_OWNER_URL to the URL of the role that owns the tables",
     "55P04": "add the enum value in an earlier migration",
 }
+_UNNAMED_INDEX_BUILD = re.compile(r"\bINDEX\s+CONCURRENTLY\s+ON\b", re.I)
 _INDEX_BUILD = re.compile(
     r'\bINDEX\s+CONCURRENTLY\s+(IF\s+NOT\s+EXISTS\s+)?(?P<index>"[^"]+"|\w+)\s+ON\s+(?P<table>("[^"]+"|[\w.])+)', re.I
 )
@@ -157,6 +158,9 @@ class Upgrade:
             self._script, self._is_recorded = self._pending.pop(0), False
         if TRANSACTION_END.match(statement):
             raise self._refuse_commit()
+        if _UNNAMED_INDEX_BUILD.search(statement):
+            name = Path(self._script.path).name
+            raise StartupError(f"migration {name} would build a second index if it ran again: give the index a name")
         # An interrupted build leaves an invalid index, which `IF NOT EXISTS` would accept.
         build = _INDEX_BUILD.search(statement)
         if build and (index := connection.scalar(_FIND_INVALID_INDEX, build.groupdict())):
@@ -190,8 +194,8 @@ class Upgrade:
             return TableLockedError(failed)
         if _is_one_block(self._script):
             return StartupError(
-                f"{failed}; its earlier statements stay applied, and will run again: correct the cause, make each"
-                " statement safe to repeat, as with `if_not_exists=True`, and migrate again"
+                f"{failed}; its earlier statements stay applied, and will run again: correct the cause, and"
+                " migrate again. If an object already exists, add `if_not_exists=True`"
             )
         if state == _DUPLICATE_TABLE:
             return SchemaMismatchError(f"{failed}: rename that table or index, or use an empty database")

@@ -190,6 +190,12 @@ async def test_a_migration_that_would_commit_in_part_is_refused(lines: tuple[str
     assert (await lamps.sql.fetchval("SELECT price FROM lamps"), await lamps.sql.fetchval(INDEXES)) == (5, None)
 
 
+async def test_an_index_build_without_a_name_is_refused(lamps: Lamps) -> None:
+    lamps.write("v2", "v1", BLOCK, BUILD_INDEX.replace("IF NOT EXISTS by_id ", ""))
+    with pytest.raises(StartupError, match="give the index a name"):
+        await lamps.migrate()
+
+
 async def test_a_lock_timeout_repeats_only_its_own_migration(lamps: Lamps, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     await lamps.sql.execute("INSERT INTO lamps VALUES (1, 5)")
