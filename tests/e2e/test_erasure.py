@@ -169,8 +169,14 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     dead_lettered = place_failing_orders(ada, system)
     for order_id in shipped:
         ada.ship(order_id)
-    tables = {"order.personal_data", "order.order_view", "shipping.shipments", "payment.accounts", "cart.carts"}
-    assert ada.places() >= tables | {"shipping.deferred_messages"}
+    tables = {
+        "order.dockyard.personal_data",
+        "order.order_view",
+        "shipping.shipments",
+        "payment.accounts",
+        "cart.carts",
+    }
+    assert ada.places() >= tables | {"shipping.dockyard.deferred_messages"}
 
     erasure = ada.erase()
     assert (erasure["status"], erasure["open_order_ids"]) == ("in-progress", [cancelled])

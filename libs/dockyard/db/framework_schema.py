@@ -46,8 +46,8 @@ def check(connection: Connection, service: str, database: str) -> None:
     recorded = _COMMENT.fullmatch(found.comment or "")
     if service and recorded and recorded["service"] not in ("", service):
         raise StartupError(
-            f"database {database} belongs to the service {recorded['service']}: give {service} its own database. Only if"
-            f" you renamed the service, run `COMMENT ON SCHEMA dockyard IS 'service={service}"
+            f"database {database} belongs to the service {recorded['service']}: give {service} its own database."
+            f" Only if you renamed the service, run `COMMENT ON SCHEMA dockyard IS 'service={service}"
             f" schema={recorded['schema']}'` as the owner of the tables"
         )
 

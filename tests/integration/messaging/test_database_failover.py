@@ -31,7 +31,7 @@ def server() -> Iterator[PrivatePostgres]:
 async def harness(server: PrivatePostgres, clean_redis: str) -> AsyncIterator[MessagingHarness]:
     """Provide a harness that has delivered and purged `KEPT`, and whose server has a snapshot of that state."""
     harness = MessagingHarness(server.url, clean_redis)
-    for statement in ("DROP SCHEMA public CASCADE", "CREATE SCHEMA public", EFFECTS_DDL):
+    for statement in ("DROP SCHEMA IF EXISTS public, dockyard CASCADE", "CREATE SCHEMA public", EFFECTS_DDL):
         await harness.rows(statement)
     await migrate(server.url)
     await harness.send(*KEPT)
