@@ -85,16 +85,7 @@ def consistent_hashing(lab: Lab) -> list[Observation]:
     members = [takeover.frozen, *takeover.survivors]
     before, after = (_assign_keys(tokens, by_ring=not lab.is_control) for tokens in (members, takeover.survivors))
     moved = sum(old not in (new, takeover.frozen) for old, new in zip(before, after, strict=True))
-    observation = guarantee(exactly(f"of {SAMPLE_KEYS:,} keys, those that move between the survivors", moved, 0))
-    if lab.is_control:
-        return [observation]
-    ring = HashRing(takeover.survivors)
-    predicted = sum(owner == ring.owner(saga_id) for saga_id, owner in takeover.owners.items())
-    return [
-        exactly("replicas that took over sagas", len(set(takeover.owners.values())), 2),
-        exactly("sagas that went to their owner on the ring", predicted, ORDERS),
-        observation,
-    ]
+    return [guarantee(exactly(f"of {SAMPLE_KEYS:,} keys, those that move between the survivors", moved, 0))]
 
 
 def _assign_keys(members: list[int], *, by_ring: bool) -> list[int | None]:

@@ -17,7 +17,7 @@ HEADINGS = {
     CoordinationMode.TCC: "Try-confirm-cancel",
     CoordinationMode.TWO_PHASE: "Two-phase commit",
 }
-# What it means if the log has a step's result only after the takeover. The log is written lazily before the pivot.
+# What it means if the log has a step's result only after the takeover.
 AFTER_TAKEOVER = {
     "deduct-stock": "It sends the stock deduction again, in case it was lost.",
     "charge": "It sends the charge again, with the same idempotency key.",

@@ -33,7 +33,7 @@ STATE_MEANINGS: Mapping[str, tuple[str, Tone]] = {
 BURST_ORDERS_MIN, BURST_ORDERS_MAX = 40, 160
 COUNT_ORDERS = "SELECT count(*) FROM dockyard.events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
 
-# Backpressure starts when more than 50 sagas have been running for more than 8 seconds.
+# Backpressure starts when more than 50 sagas of one kind have been running for more than 8 seconds.
 # More than the ten customers whose failures open the payment service's circuit breaker.
 BREAKER_CUSTOMERS = 20
 FIRST_WAVES, LATER_ORDERS, BACKLOG_BAR_MAX = (18, 18, 18), 4, 100

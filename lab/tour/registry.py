@@ -80,11 +80,11 @@ _STOPS = (
         """A coordinator can die between any two steps, and leave a customer charged for an unfinished order.
         So a saga is stored in the same transaction as its order, and its progress goes into a log.
         A new process, or another replica, takes the saga over and continues from that log.
-        The log can lack the last steps, so the new process sends them again.
+        Each result is logged before the next step begins, so only the step in flight is sent again.
         Each participant recognises a duplicate and returns the stored result, so every step takes effect once.""",
         demonstration="The order service dies after it has charged a card. The order is completed once.",
         experiment=Scenario(order_scenarios.crash_recovery),
-        code=["libs/dockyard/saga/executor.py", "libs/dockyard/execution/barrier.py"],
+        code=["libs/dockyard/saga/driver.py", "libs/dockyard/execution/barrier.py"],
         page="coordination.md#orchestrated-saga",
     ),
     Stop(
@@ -243,8 +243,8 @@ _STOPS = (
         Consistent hashing puts members and keys on a ring, and a key belongs to the next member on it.
         When a member leaves, only its own keys move, about 1/N of all. Many points per member even out the shares.
         Every process with the same list of members computes the same owners, without communicating.
-        Replicas divide a failed replica's sagas in this way, and Cassandra places carts on its token ring.""",
-        demonstration="Two replicas divide the sagas of a frozen third. Sample keys are then mapped to both rings.",
+        Replicas choose the leaders of background tasks in this way, and Cassandra places carts on its token ring.""",
+        demonstration="One of three replicas is frozen. Sample keys are mapped to the rings with and without it.",
         control="The sample keys are assigned by hash mod N. This is computed, because no service does it.",
         experiment=failures.consistent_hashing,
         code=["libs/dockyard/cluster/hash_ring.py"],

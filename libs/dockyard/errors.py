@@ -205,6 +205,7 @@ class LockTimeoutError(UnavailableError):
 
 # How long work that this release cannot decode or does not know waits for another release, before its failures count.
 ROLLOUT_WAIT_SECONDS = 600.0
+TIMEOUT_SECONDS_MAX = 3600.0
 
 
 class UnknownContractError(UnavailableError):
@@ -270,3 +271,9 @@ class PendingError(InDoubtError):
 
 class StartupError(Exception):
     """An error for an environment in which the process cannot start. The message explains the fix."""
+
+
+def check_timeout(seconds: float | None) -> None:
+    """Raise `ValueError` unless a handler's timeout is None or in the allowed range."""
+    if seconds is not None and not 0 < seconds <= TIMEOUT_SECONDS_MAX:
+        raise ValueError(f"timeout_seconds must be above 0 and at most {TIMEOUT_SECONDS_MAX:g}, not {seconds}")

@@ -19,9 +19,9 @@ SLOT_EXPIRY_FACTOR = 2
 # Maximum lag per component before backpressure rejects new orders. A checkout takes a second or two unless a
 # participant is unavailable. Messages are retained until consumed: at 500 orders per second, five minutes of them are a
 # few hundred megabytes.
-MESSAGE_LAG_SECONDS_MAX = 300.0
+STALL_SECONDS_MAX, MESSAGE_LAG_SECONDS_MAX = 8.0, 300.0
 LAG_SECONDS_MAX = {
-    "stalled sagas": 8.0,
+    **{f"stalled sagas {saga}": STALL_SECONDS_MAX for saga in ("checkout", "checkout-tcc", "checkout-twophase")},
     "outbox": MESSAGE_LAG_SECONDS_MAX,
     **{
         f"consumer {subscriber}-{topic.name}": MESSAGE_LAG_SECONDS_MAX

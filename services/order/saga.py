@@ -65,6 +65,7 @@ CHECKOUT = Saga(
     input=CheckoutInput,
     sensitive=["card"],
     outage_wait_seconds=OUTAGE_TOLERANCE_SECONDS,
+    concurrency_max=100_000,  # Admission control and `SAGAS_IN_FLIGHT_MAX` limit the checkouts.
     first_step="place-order",
     group_commit=True,
 )

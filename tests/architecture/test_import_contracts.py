@@ -33,10 +33,10 @@ VIOLATIONS = {
         (f"{package}.injected", "lab.load") for package in ("dockyard.saga", "dockyard_cli", "shop.cli", *SERVICES)
     ],
     "public-api-only": [
-        ("psp.injected", "dockyard.saga.executor"),
+        ("psp.injected", "dockyard.saga.driver"),
         ("psp.injected", "dockyard.transaction"),
         ("psp.injected", "dockyard.core.context"),
-        ("examples.travel.hotels.injected", "dockyard.saga.executor"),
+        ("examples.travel.hotels.injected", "dockyard.saga.driver"),
     ],
     "independent-services": [
         *((f"{importer}.injected", f"{other}.main") for importer, other in pairwise([*SERVICES, SERVICES[0]])),

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from msgspec.structs import replace
 from sqlalchemy import text
 
 from dockyard.db.database import Database
@@ -23,11 +24,13 @@ from dockyard.saga.log import (
     PARKED,
     RUNNING,
     WAITING,
+    AppendResult,
     LogAppendRequest,
-    LogBusyError,
     LogRecord,
+    Room,
     SagaInstance,
     SagaLog,
+    Verdict,
 )
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -54,7 +57,7 @@ from dockyard.saga.log_entries import (
     UndoFailed,
     WokeUp,
 )
-from dockyard.saga.postgres_log import SELECT_UNFINISHED, PostgresSagaLog, append_records, insert_sagas
+from dockyard.saga.postgres_log import PostgresSagaLog, append_records, insert_sagas
 from dockyard.saga.run import Failure
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.waits import SignalOutcome
@@ -65,6 +68,7 @@ from tests.waiting import until
 
 MakeDatabase = Callable[..., Awaitable[str]]
 NOON = datetime(2026, 3, 1, 12, 0, 0, 123456, UTC)
+ROOM = Room(10, 10)
 THREE_DAYS = timedelta(days=3)
 ABORT = CancelRequested("the applicant withdrew", "withdrawn")
 
@@ -112,8 +116,8 @@ class SagaLogUnderTest:
 
     log: SagaLog
     start: Callable[[Sequence[SagaInstance]], Awaitable[None]]
-    wake: Callable[[str], Awaitable[bool]]
-    abort: Callable[[str], Awaitable[bool]]
+    wake: Callable[[str], Awaitable[None]]
+    abort: Callable[[str], Awaitable[None]]
     attempt_wait: Callable[[WaitActivity, ActivityAttempt], Awaitable[Any]]
     store_signal: Callable[[str, str, Any], Awaitable[SignalOutcome]]
 
@@ -125,25 +129,23 @@ def _memory_backend() -> SagaLogUnderTest:
     async def start(instances: Sequence[SagaInstance]) -> None:
         memory.start(instances)
 
-    async def wake(saga_id: str) -> bool:
-        return memory.wake(saga_id)
+    async def wake(saga_id: str) -> None:
+        memory.wake(saga_id)
 
-    async def abort(saga_id: str) -> bool:
-        return memory.abort(saga_id, ABORT)
+    async def abort(saga_id: str) -> None:
+        memory.abort(saga_id, ABORT)
 
     return SagaLogUnderTest(memory, start, wake, abort, memory_waits.execute, memory_waits.store_signal)
 
 
 def _postgres_backend(database: Database) -> SagaLogUnderTest:
-    async def wake(saga_id: str) -> bool:
+    async def wake(saga_id: str) -> None:
         async with database.transaction() as connection:
-            return bool(await waits.wake(connection, [saga_id]))
+            await waits.wake(connection, [saga_id])
 
-    async def abort(saga_id: str) -> bool:
+    async def abort(saga_id: str) -> None:
         async with database.transaction() as connection:
-            row = await decisions.lock(connection, saga_id)
             await decisions.record_abort(connection, saga_id, Failure(ABORT.code, ABORT.reason))
-            return row.status == WAITING and bool(await waits.wake(connection, [saga_id]))
 
     async def store_signal(saga_id: str, step: str, signal: Any) -> SignalOutcome:
         async with database.transaction() as connection:
@@ -156,7 +158,7 @@ def _postgres_backend(database: Database) -> SagaLogUnderTest:
 
 @asynccontextmanager
 async def _postgres(make_database: MakeDatabase) -> AsyncIterator[Database]:
-    database = Database.open(await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test")
+    database = Database.open(await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test", cache_plans=True)
     yield database
     await database.close()
 
@@ -184,16 +186,8 @@ def _make_starter(database: Database) -> Callable[[Sequence[SagaInstance]], Awai
     return start
 
 
-def instance(saga_id: str = "o1", owner_token: int = 0) -> SagaInstance:
-    return SagaInstance(
-        saga_id,
-        "checkout",
-        3,
-        {"id": saga_id, "skus": ["lamp", "chair"]},
-        "00-trace-01",
-        NOON,
-        owner_token=owner_token,
-    )
+def instance(saga_id: str = "o1", kind: str = "checkout") -> SagaInstance:
+    return SagaInstance(saga_id, kind, 3, {"id": saga_id, "skus": ["lamp", "chair"]}, "00-trace-01", NOON)
 
 
 def log_append(
@@ -206,36 +200,54 @@ def log_append(
     return LogAppendRequest(saga_id, records, owner_token)
 
 
-async def test_a_suspended_saga_has_no_owner_and_wakes_up_once_when_its_time_has_come(
-    backend: SagaLogUnderTest,
-) -> None:
-    await backend.start([instance(saga_id, owner_token=7) for saga_id in ("due", "later")])
+async def refused(log: SagaLog, *appends: LogAppendRequest) -> dict[str, AppendResult]:
+    """Write to the log, and return the results of the appends that were not written."""
+    results = zip(appends, await log.write(appends), strict=True)
+    return {request.saga_id: result for request, result in results if result is not Verdict.WRITTEN}
+
+
+async def runnable(log: SagaLog, room: Room = ROOM, owners: Sequence[int] = (), ids: Sequence[str] = ()) -> list[str]:
+    return list(await log.find_runnable({"checkout": room}, owners, ids))
+
+
+async def test_a_suspended_saga_has_no_owner_and_is_runnable_when_its_time_has_come(backend: SagaLogUnderTest) -> None:
+    await backend.start([instance("due"), instance("later")])
     entries = {"due": Suspended(NOON), "later": Suspended(NOON + THREE_DAYS)}
     await backend.log.write([log_append(key, Started(), entry, owner_token=7) for key, entry in entries.items()])
 
-    assert await backend.log.list_unfinished("", 10) == {}
-    assert [await backend.log.wake_due(10) for _ in range(2)] == [["due"], []]
-    assert await backend.log.list_unfinished("", 10) == {"due": 0}
-    assert await backend.log.write([log_append("due", WokeUp("run_2"), after=2, owner_token=8)]) == set()
+    assert await runnable(backend.log, owners=[7]) == ["due"]
+    assert not await refused(backend.log, log_append("due", WokeUp("run_2"), after=2, owner_token=8))
     stored = await backend.log.load(["due", "later"])
     assert [(saga.status, saga.instance.owner_token) for saga in stored.values()] == [(RUNNING, 8), (WAITING, 0)]
 
 
 @pytest.mark.parametrize("event", ["wake", "abort"])
 async def test_wake_up_ends_a_suspension_and_is_kept_if_it_comes_before(backend: SagaLogUnderTest, event: str) -> None:
-    wake, suspended = getattr(backend, event), Suspended(NOON + THREE_DAYS)
-    await backend.start([instance("early"), instance("late")])
+    wake, suspended, saga_ids = getattr(backend, event), Suspended(NOON + THREE_DAYS), ["early", "late"]
+    await backend.start([instance(saga_id) for saga_id in saga_ids])
+    await backend.log.write([log_append(saga_id, Started()) for saga_id in saga_ids])
 
-    assert not await wake("early")
-    await backend.log.write([log_append(saga_id, Started(), suspended) for saga_id in ("early", "late")])
-    assert await wake("late")
+    await wake("early")
+    await backend.log.write([log_append(saga_id, suspended, after=1) for saga_id in saga_ids])
+    await wake("late")
 
-    assert await backend.log.wake_due(10) == ["early"]
-    assert await backend.log.list_unfinished("", 10) == {"early": 0, "late": 0}
-    stored = (await backend.log.load(["early", "late"])).values()
+    assert await runnable(backend.log) == saga_ids
+    stored = (await backend.log.load(saga_ids)).values()
     assert {saga.abort for saga in stored} == {ABORT if event == "abort" else None}
-    await backend.log.write([log_append(saga_id, WokeUp("run_2"), suspended, after=2) for saga_id in ("early", "late")])
-    assert await backend.log.wake_due(10) == [], "a wake-up ends only one suspension"
+    await backend.log.write([log_append(saga_id, WokeUp("run_2"), suspended, after=2) for saga_id in saga_ids])
+    # A wake-up ends one suspension. An abort stays, because the claim may be from before it.
+    assert await runnable(backend.log, Room(0, 10) if event == "abort" else ROOM) == saga_ids * (event == "abort")
+
+
+async def test_decision_to_commit_is_written_unless_an_abort_came_first(backend: SagaLogUnderTest) -> None:
+    await backend.start([instance("o1"), instance("o2")])
+    await backend.abort("o1")
+    decisions = [log_append(name, Started(), PivotDecided("decide"), StepDone("decide")) for name in ("o1", "o2")]
+
+    assert await refused(backend.log, *(replace(request, decides_commit=True) for request in decisions)) == {
+        "o1": ABORT
+    }
+    assert [len(saga.records) for saga in (await backend.log.load(["o1", "o2"])).values()] == [0, 3]
 
 
 async def _perform(backend: SagaLogUnderTest, event: str) -> str:
@@ -304,7 +316,7 @@ async def test_starting_a_saga_twice_is_idempotent(backend: SagaLogUnderTest) ->
 async def test_every_entry_type_round_trips(backend: SagaLogUnderTest) -> None:
     await backend.start([instance()])
     written = log_append("o1", *EVERY_ENTRY)
-    assert not await backend.log.write([written])
+    assert not await refused(backend.log, written)
     assert list((await backend.log.load(["o1"]))["o1"].records) == list(written.records)
 
 
@@ -319,11 +331,6 @@ async def test_entries_stay_in_order_across_writes_and_sagas(backend: SagaLogUnd
     assert [record.entry for record in stored["o2"].records] == [Started(), StepDone("deduct")]
 
 
-async def test_writing_nothing_is_allowed(backend: SagaLogUnderTest) -> None:
-    assert not await backend.log.write([])
-    assert not await backend.log.load([])
-
-
 async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogUnderTest) -> None:
     """Check that writing the same saga log entries twice neither conflicts nor stores duplicates.
 
@@ -331,8 +338,8 @@ async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogUnde
     """
     await backend.start([instance("o1"), instance("o2")])
     appends = [log_append("o1", *EVERY_ENTRY), log_append("o2", Started(), Ended("completed"))]
-    assert not await backend.log.write(appends)
-    assert not await backend.log.write([*appends])
+    assert not await refused(backend.log, *appends)
+    assert not await refused(backend.log, *appends)
     stored = await backend.log.load(["o1", "o2"])
     assert [len(stored[saga_id].records) for saga_id in ("o1", "o2")] == [len(EVERY_ENTRY), 2]
     assert stored["o2"].status == ENDED
@@ -353,7 +360,9 @@ async def test_conflicting_write_is_reported_and_stores_nothing(
     await backend.start([instance("o1"), instance("o2")])
     first = log_append("o1", Started(), TakenOver("run_1"), StepDone("deduct"))
     await backend.log.write([first])
-    assert set(await backend.log.write([rival, log_append("o2", Started(), Ended("completed"))])) == {"o1"}
+    assert await refused(backend.log, rival, log_append("o2", Started(), Ended("completed"))) == {
+        "o1": Verdict.CONFLICT
+    }
     stored = await backend.log.load(["o1", "o2"])
     assert list(stored["o1"].records) == list(first.records)
     assert stored["o1"].status == RUNNING
@@ -378,24 +387,26 @@ async def test_the_last_decision_is_the_status(backend: SagaLogUnderTest) -> Non
     }
     for number, (entries, status) in enumerate(statuses.items()):
         await backend.start([instance(saga_id := f"o{number}")])
-        await backend.log.write([log_append(saga_id, Started(), *entries)])
+        for seq, entry in enumerate((Started(), *entries)):
+            await backend.log.write([log_append(saga_id, entry, after=seq)])
         assert (await backend.log.load([saga_id]))[saga_id].status == status, entries
 
 
-async def test_unfinished_sagas_come_in_order_and_in_pages(backend: SagaLogUnderTest) -> None:
-    names = [f"o{number}" for number in range(6)]
-    await backend.start([instance(name) for name in reversed(names)])
+async def test_each_kind_has_a_queue_of_ordinary_sagas_and_one_of_urgent_ones(backend: SagaLogUnderTest) -> None:
+    await backend.start([instance("another kind", "signup")])
+    for name in ("first", "second", "ended", "parked", "interrupted", "urgent"):
+        await backend.start([instance(name)])
     await backend.log.write(
         [
-            log_append("o0", Started(), Ended("completed")),
-            log_append("o1", Started(), UndoDecided("deduct", "no", "")),
-            log_append("o2", Started(), Parked("stuck")),
+            log_append("ended", Started(), Ended("completed")),
+            log_append("parked", Started(), Parked("stuck")),
+            log_append("interrupted", Started(), owner_token=7),
+            replace(log_append("urgent", Started(), owner_token=8), is_urgent=True),
         ]
     )
-    assert list(await backend.log.list_unfinished("", 10)) == ["o1", "o3", "o4", "o5"]
-    assert list(await backend.log.list_unfinished("", 2)) == ["o1", "o3"]
-    assert list(await backend.log.list_unfinished("o3", 2)) == ["o4", "o5"]
-    assert list(await backend.log.list_unfinished("o5", 2)) == []
+    assert await runnable(backend.log) == ["urgent", "interrupted", "first", "second"]
+    assert await runnable(backend.log, Room(2, 0)) == ["interrupted", "first"]
+    assert await runnable(backend.log, Room(1, 1), owners=[7, 8], ids=["first"]) == ["second"]
 
 
 async def test_saga_parked_while_compensating_resumes_as_compensating(backend: SagaLogUnderTest) -> None:
@@ -411,30 +422,34 @@ async def test_saga_parked_while_compensating_resumes_as_compensating(backend: S
 async def test_second_concurrent_admin_action_conflicts(backend: SagaLogUnderTest) -> None:
     await backend.start([instance()])
     await backend.log.write([log_append("o1", Started(), Parked("stuck"))])
-    assert not await backend.log.write([log_append("o1", Resumed("ann", "fixed"), after=2)])
-    assert set(await backend.log.write([log_append("o1", ForceClosed("bob", "cannot be fixed"), after=2)])) == {"o1"}
+    await backend.log.write([log_append("o1", Resumed("ann", "fixed"), after=2)])
+    assert await refused(backend.log, log_append("o1", ForceClosed("bob", "cannot be fixed"), after=2)) == {
+        "o1": Verdict.CONFLICT
+    }
     assert (await backend.log.load(["o1"]))["o1"].status == RUNNING
 
 
 async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogUnderTest) -> None:
-    await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=8), instance("o3", owner_token=8)])
-    appends = [log_append(name, Started(), StepDone("deduct"), owner_token=8) for name in ("o1", "o2", "o3")]
-    assert set(await backend.log.write(appends)) == {"o1"}
-    stored = await backend.log.load(["o1", "o2", "o3"])
-    assert [len(stored[name].records) for name in ("o1", "o2", "o3")] == [0, 2, 2]
+    await backend.start([instance("o1"), instance("o2")])
+    await backend.log.write([log_append("o1", Started(), owner_token=7), log_append("o2", Started(), owner_token=8)])
+    appends = [log_append(name, StepDone("deduct"), after=1, owner_token=8) for name in ("o1", "o2")]
+    assert await refused(backend.log, *appends) == {"o1": Verdict.CONFLICT}
+    assert [len(saga.records) for saga in (await backend.log.load(["o1", "o2"])).values()] == [1, 2]
 
 
 async def test_takeover_fences_off_the_previous_owner(backend: SagaLogUnderTest) -> None:
-    await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=7)])
-    assert not await backend.log.write([log_append("o1", Started(), StepDone("deduct"), owner_token=7)])
-    assert not await backend.log.write([log_append("o1", TakenOver("run_2"), after=2, owner_token=9)])
+    await backend.start([instance("o1"), instance("o2")])
+    assert not await refused(backend.log, log_append("o1", Started(), StepDone("deduct"), owner_token=7))
+    assert not await refused(backend.log, log_append("o1", TakenOver("run_2"), after=2, owner_token=9))
     assert (await backend.log.load(["o1"]))["o1"].instance.owner_token == 9
     # The previous owner is fenced off for every sequence number and entry type.
     for after in (1, 2, 3):
         for entry in (StepDone("charge"), UndoDecided("deduct", "no", ""), Ended("completed")):
-            assert set(await backend.log.write([log_append("o1", entry, after=after, owner_token=7)])) == {"o1"}
-    assert not await backend.log.write([log_append("o2", Started(), owner_token=7)])
-    assert not await backend.log.write([log_append("o1", UndoDecided("deduct", "no", ""), after=3, owner_token=9)])
+            assert await refused(backend.log, log_append("o1", entry, after=after, owner_token=7)) == {
+                "o1": Verdict.CONFLICT
+            }
+    assert not await refused(backend.log, log_append("o2", Started(), owner_token=7))
+    assert not await refused(backend.log, log_append("o1", UndoDecided("deduct", "no", ""), after=3, owner_token=9))
     stored = await backend.log.load(["o1"])
     assert (len(stored["o1"].records), stored["o1"].status) == (4, COMPENSATING)
 
@@ -472,25 +487,18 @@ async def test_row_and_log_are_loaded_from_one_snapshot(database: Database) -> N
     assert loaded.result() in {(RUNNING, 0), (WAITING, 2)}
 
 
-async def test_only_one_of_two_takeovers_succeeds(backend: SagaLogUnderTest) -> None:
-    await backend.start([instance("o1", owner_token=7)])
-    assert not await backend.log.write([log_append("o1", Started(), TakenOver("run_2"), owner_token=8)])
-    assert set(await backend.log.write([log_append("o1", Started(), TakenOver("run_3"), owner_token=9)])) == {"o1"}
+async def test_only_one_of_two_claims_succeeds(backend: SagaLogUnderTest) -> None:
+    await backend.start([instance()])
+    assert not await refused(backend.log, log_append("o1", Started(), owner_token=8))
+    assert await refused(backend.log, log_append("o1", Started(), owner_token=9)) == {"o1": Verdict.CONFLICT}
     assert (await backend.log.load(["o1"]))["o1"].instance.owner_token == 8
 
 
-async def test_listing_unfinished_sagas_omits_excluded_owners(backend: SagaLogUnderTest) -> None:
-    await backend.start([instance(f"o{owner_token}", owner_token=owner_token) for owner_token in range(4)])
-    assert dict(await backend.log.list_unfinished("", 10)) == {"o0": 0, "o1": 1, "o2": 2, "o3": 3}
-    assert dict(await backend.log.list_unfinished("", 2, [1, 3])) == {"o0": 0, "o2": 2}
-    assert dict(await backend.log.list_unfinished("o0", 1, [1])) == {"o2": 2}
-
-
 async def test_resumed_saga_has_no_owner(backend: SagaLogUnderTest) -> None:
-    await backend.start([instance("o1", owner_token=7)])
+    await backend.start([instance()])
     await backend.log.write([log_append("o1", Started(), Parked("stuck"), owner_token=7)])
-    assert not await backend.log.write([log_append("o1", Resumed("ops", "fixed"), after=2)])
-    assert dict(await backend.log.list_unfinished("", 10, [7])) == {"o1": 0}
+    await backend.log.write([log_append("o1", Resumed("ops", "fixed"), after=2)])
+    assert await runnable(backend.log, owners=[7]) == ["o1"]
 
 
 async def test_a_forced_end_has_an_outcome(database: Database) -> None:
@@ -509,10 +517,11 @@ async def test_a_write_does_not_wait_for_a_locked_saga(database: Database) -> No
     appends = [log_append(name, Started(), TakenOver("mine")) for name in ("o1", "o2")]
     async with rolled_back(database) as connection:
         await connection.execute(text("SELECT FROM dockyard.sagas WHERE saga_id = 'o2' FOR UPDATE"))
-        with pytest.raises(LogBusyError) as busy:
-            await log.write(appends)
-    assert list(busy.value.saga_ids) == ["o2"]
-    assert not await log.write(appends)
+        assert await refused(log, *appends, log_append("o3", Started())) == {
+            "o2": Verdict.LOCKED,
+            "o3": Verdict.CONFLICT,
+        }
+    assert not await refused(log, *appends)
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:
@@ -527,19 +536,5 @@ async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(dat
         await log.write(records)
     async with database.transaction() as connection:
         await connection.execute(text("DROP TRIGGER cut ON dockyard.saga_log"))
-    assert not await log.write(records)
+    assert not await refused(log, *records)
     assert len((await log.load(["o1"]))["o1"].records) == 2
-
-
-async def test_the_sweep_reads_an_index_and_not_the_table(database: Database) -> None:
-    insert = """
-        INSERT INTO dockyard.sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at)
-        SELECT 's' || n, 'checkout', 1, CASE n % 100 WHEN 0 THEN 'running' ELSE 'ended' END, '{}', '', now(), now()
-          FROM generate_series(1, 5000) AS n
-    """
-    explain = text("EXPLAIN " + SELECT_UNFINISHED.text.replace(":runnable_keys", "NULL::text[]"))
-    async with database.transaction() as connection:
-        await connection.execute(text(insert))
-        await connection.execute(text("ANALYZE dockyard.sagas"))
-        plan = await connection.execute(explain, {"after": "", "limit": 500, "excluded_owners": [7]})
-    assert "sagas_unfinished" in "\n".join(plan.column())

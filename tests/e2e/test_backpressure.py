@@ -40,7 +40,7 @@ async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_
     private_shop.platform.kill("payment", signal.SIGSTOP)
     try:
         assert wait_until(is_backpressured, CLOCK, DRAIN_TIMEOUT_SECONDS)
-        assert LAG_SECONDS_MAX["stalled sagas"] <= int(responses[-1].headers["Retry-After"]) <= 60
+        assert LAG_SECONDS_MAX["stalled sagas checkout"] <= int(responses[-1].headers["Retry-After"]) <= 60
         cancelled = private_shop.post("order", f"/v1/orders/{before['order_id']}/cancel")
         assert cancelled.status_code == 202, "backpressure must not apply to cancellations"
         trail = f"/v1/transactions/{before['order_id']}/trail"

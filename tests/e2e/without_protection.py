@@ -40,6 +40,6 @@ if __name__ == "__main__":
     patch.setattr(RetryPolicy, "delay_seconds", lambda *_: 0)
     patch.setattr(state_machine, "_needs_undo", undo_only_local_steps)
     patch.setattr(state_machine, "_compensate_or_park", give_up_instead_of_parking)
-    patch.setattr(PostgresSagaLog, "list_unfinished", list_nothing)
+    patch.setattr(PostgresSagaLog, "find_runnable", list_nothing)
     patch.setattr(Projection, "_apply", ignore_events)
     sys.exit(serve.main(serve.load_definition(sys.argv[1]), []))

@@ -1,7 +1,8 @@
 """In-memory saga log for simulations. It passes the same conformance suite as the PostgreSQL log."""
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
@@ -13,107 +14,91 @@ from dockyard.saga.log import (
     RESUMED,
     RUNNING,
     WAITING,
+    AppendResult,
     LogAppendRequest,
-    LogRecord,
+    Room,
     SagaInstance,
     StoredSaga,
+    Verdict,
     status_after,
 )
 from dockyard.saga.log_entries import CancelRequested, UndoDecided
+
+LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
 
 class MemorySagaLog:
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
-        self._wake_at: dict[str, datetime] = {}
-        self._aborts: dict[str, CancelRequested] = {}
-        self._instances: dict[str, SagaInstance] = {}
-        self._records: dict[str, dict[int, LogRecord]] = {}
-        self._status: dict[str, str] = {}
-        self._owner_tokens: dict[str, int] = {}
+        self._sagas: dict[str, StoredSaga] = {}
 
     def start(self, instances: Sequence[SagaInstance]) -> None:
         for instance in instances:
-            if instance.saga_id not in self._instances:
-                self._instances[instance.saga_id] = instance
-                self._records[instance.saga_id] = {}
-                self._status[instance.saga_id] = RUNNING
-                self._owner_tokens[instance.saga_id] = instance.owner_token
+            self._sagas.setdefault(instance.saga_id, StoredSaga(instance, RUNNING, [], wake_at=self._clock.now()))
 
-    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
-        return {log_append.saga_id for log_append in appends if not self._try_append(log_append)}
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Sequence[AppendResult]:
+        return [self._append(request) for request in appends]
 
-    def can_append(self, log_append: LogAppendRequest) -> bool:
-        """Return whether new saga log entries pass the ownership check and conflict with no stored entry."""
-        stored = self._records[log_append.saga_id]
-        is_owner = (
-            not log_append.owner_token
-            or log_append.is_takeover
-            or self._owner_tokens[log_append.saga_id] == log_append.owner_token
-        )
-        return is_owner and all(stored.get(record.seq, record) == record for record in log_append.records)
+    def can_append(self, request: LogAppendRequest) -> bool:
+        """Return whether new entries pass the ownership check and follow the last stored one."""
+        saga = self._sagas[request.saga_id]
+        is_owner = request.is_claim or request.owner_token in {0, saga.instance.owner_token}
+        return is_owner and request.records[0].seq == len(saga.records) + 1
 
-    def _try_append(self, log_append: LogAppendRequest) -> bool:
-        if not self.can_append(log_append):
-            return False
-        self._records[log_append.saga_id].update((record.seq, record) for record in log_append.records)
-        changed = status_after(log_append.records)
-        if changed is not None or log_append.is_takeover:
-            self._owner_tokens[log_append.saga_id] = log_append.owner_token
-        if changed is not None:
-            status = changed[0]
-            self._status[log_append.saga_id] = (
-                self._status_before_parking(log_append.saga_id) if status == RESUMED else status
+    def _append(self, request: LogAppendRequest) -> AppendResult:
+        saga, status = self._sagas[request.saga_id], (status_after(request.records) or [None])[0]
+        owner_token = 0 if status == WAITING else request.owner_token
+        if request.decides_commit and saga.abort:
+            return saga.abort
+        if not self.can_append(request):
+            is_repeated = all(record in saga.records for record in request.records)
+            return Verdict.WRITTEN if is_repeated and saga.instance.owner_token == owner_token else Verdict.CONFLICT
+        saga = replace(saga, records=[*saga.records, *request.records])
+        if status == RESUMED:
+            status = COMPENSATING if any(isinstance(entry, UndoDecided) for entry in saga.entries) else RUNNING
+        if status or request.is_claim or request.decides_commit:
+            wake_at = None if request.is_claim and not saga.abort else saga.wake_at
+            if request.wait_seconds is not None:
+                wake_at = wake_at or self._clock.now() + timedelta(seconds=request.wait_seconds)
+            saga = replace(
+                saga,
+                instance=replace(saga.instance, owner_token=owner_token),
+                status=status or saga.status.replace(WAITING, RUNNING),
+                wake_at=wake_at,
+                is_urgent=bool(saga.abort or (saga.is_urgent if request.is_urgent is None else request.is_urgent)),
             )
-        if log_append.wait_seconds is not None:
-            self._owner_tokens[log_append.saga_id] = 0
-            self._wake_at.setdefault(log_append.saga_id, self._clock.now() + timedelta(seconds=log_append.wait_seconds))
-        return True
+        self._sagas[request.saga_id] = saga
+        return Verdict.WRITTEN
 
-    def status(self, saga_id: str) -> str:
-        return self._status[saga_id]
+    def statuses(self) -> set[str]:
+        return {saga.status for saga in self._sagas.values()}
 
-    def wake(self, saga_id: str) -> bool:
-        """Act as `dockyard.saga.waits.wake`, and return whether the saga was suspended."""
-        if self._status[saga_id] != WAITING:
-            self._wake_at[saga_id] = self._clock.now()
-            return False
-        self._status[saga_id] = RUNNING
-        self._instances[saga_id] = replace(self._instances[saga_id], woke_at=self._clock.now())
-        del self._wake_at[saga_id]
-        return True
+    def wake(self, saga_id: str) -> None:
+        """Act as `dockyard.saga.waits.wake`."""
+        saga, now = self._sagas[saga_id], self._clock.now()
+        status = saga.status.replace(WAITING, RUNNING)
+        self._sagas[saga_id] = replace(saga, status=status, wake_at=min(saga.wake_at or now, now))
 
-    def abort(self, saga_id: str, cancel: CancelRequested) -> bool:
-        """Record an abort in a saga's row, and return whether the saga was suspended."""
-        self._aborts[saga_id] = cancel
-        return self.wake(saga_id)
+    def abort(self, saga_id: str, cancel: CancelRequested) -> None:
+        """Record an abort in a saga's row."""
+        self._sagas[saga_id] = replace(self._sagas[saga_id], abort=cancel, is_urgent=True)
+        self.wake(saga_id)
 
-    async def wake_due(self, limit: int) -> Sequence[str]:
-        waiting = [saga_id for saga_id in self._wake_at if self._status[saga_id] == WAITING]
-        due = sorted((key for key in waiting if self._wake_at[key] <= self._clock.now()), key=self._wake_at.__getitem__)
-        return [saga_id for saga_id in due[:limit] if self.wake(saga_id)]
-
-    def _status_before_parking(self, saga_id: str) -> str:
-        is_compensating = any(isinstance(record.entry, UndoDecided) for record in self._records[saga_id].values())
-        return COMPENSATING if is_compensating else RUNNING
-
-    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        ids = sorted(
-            saga_id
-            for saga_id, status in self._status.items()
-            if status not in {WAITING, ENDED, PARKED} and saga_id > after
-        )
+    async def find_runnable(
+        self, rooms: Mapping[str, Room], excluded_owners: Collection[int], excluded_ids: Collection[str]
+    ) -> Mapping[str, StoredSaga | None]:
+        now, excluded = self._clock.now(), set(excluded_ids)
+        queues: defaultdict[tuple[str, bool], list[StoredSaga]] = defaultdict(list)
+        for saga_id, saga in self._sagas.items():
+            is_due = saga.status not in {ENDED, PARKED} and (saga.wake_at or now) <= now
+            if is_due and saga_id not in excluded and saga.instance.owner_token not in excluded_owners:
+                queues[saga.instance.saga, saga.is_urgent].append(saga)
         return {
-            saga_id: self._owner_tokens[saga_id]
-            for saga_id in [saga_id for saga_id in ids if self._owner_tokens[saga_id] not in excluded_owners][:limit]
+            saga.instance.saga_id: saga
+            for kind, room in rooms.items()
+            for is_urgent, limit in ((True, room.urgent), (False, room.ordinary))
+            for saga in sorted(queues[kind, is_urgent], key=lambda saga: saga.wake_at or LONG_AGO)[:limit]
         }
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
-        return {saga_id: self._load_one(saga_id) for saga_id in saga_ids if saga_id in self._instances}
-
-    def _load_one(self, saga_id: str) -> StoredSaga:
-        records = [record for _, record in sorted(self._records[saga_id].items())]
-        instance = replace(self._instances[saga_id], owner_token=self._owner_tokens[saga_id])
-        return StoredSaga(
-            instance, self._status[saga_id], records, self._aborts.get(saga_id), self._wake_at.get(saga_id)
-        )
+        return {saga_id: self._sagas[saga_id] for saga_id in saga_ids if saga_id in self._sagas}

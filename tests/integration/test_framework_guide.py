@@ -37,10 +37,14 @@ async def test_the_first_example_completes_or_compensates(make_database: Databas
     await migrate(url, service.migrations)
 
     async with run_service(service, url, background_tasks=True) as trips:
-        assert (await trips.http.post("/trips", json={"budget": 100})).json() == "completed"
+
+        async def book(key: str, budget: int) -> object:
+            return (await trips.http.post("/trips", json={"budget": budget}, headers={"Idempotency-Key": key})).json()
+
+        assert [await book("first", 100), await book("first", 100)] == ["completed", "completed"]
         reserved = await trips.rows("SELECT trip_id FROM rooms")
         assert len(reserved) == 1
-        assert (await trips.http.post("/trips", json={"budget": 50})).json() == "compensated"
+        assert await book("second", 50) == "compensated"
         assert await trips.rows("SELECT trip_id FROM rooms") == reserved
 
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import asyncpg
 
 from dockyard.db.database import Database
-from dockyard.saga.log import LogAppendRequest, LogRecord, SagaInstance
+from dockyard.saga.log import LogAppendRequest, LogRecord, Room, SagaInstance
 from dockyard.saga.log_entries import Ended
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
 from tests import kept_connections
@@ -89,13 +89,15 @@ async def test_an_aggregate_scans_no_table(make_database: DatabaseFactory) -> No
 
 async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> None:
     url, now = await make_database("saga-log", seed_sql=("SELECT 1",)), datetime(2026, 3, 1, tzinfo=UTC)
-    database = Database.open(url, 1, "test")
+    database = Database.open(url, 1, "test", cache_plans=True)
     log = PostgresSagaLog(database)
 
     async def start_and_end(saga_id: str) -> None:
         async with database.transaction() as connection:
             await insert_sagas(connection, [SagaInstance(saga_id, "trip", 1, {}, "", now)])
-        assert not await log.write([LogAppendRequest(saga_id, [LogRecord(1, now, Ended("completed"))])])
+        assert await log.find_runnable({"trip": Room(10, 10)}, [], [])
+        for _ in range(2):  # The repetition compares the entries.
+            assert await log.write([LogAppendRequest(saga_id, [LogRecord(1, now, Ended("completed"))])]) == ["written"]
         assert saga_id in await log.load([saga_id])
 
     await call_while_tables_grow(url, start_and_end, {"dockyard.sagas": "saga_id", "dockyard.saga_log": "saga_id"})

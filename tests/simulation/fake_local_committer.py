@@ -35,8 +35,8 @@ class MemoryLocalCommitter:
         """Apply a step in the coordinator's own store with its log entries. None of the awaited calls suspends."""
         self._before()
         if not self._log.can_append(log_append):
-            raise LogConflictError([log_append.saga_id])
+            raise LogConflictError(log_append.saga_id)
         await self._shop.execute_locally(attempt)
-        assert not await self._log.write([log_append])
+        await self._log.write([log_append])
         self.committed.append(log_append.saga_id)
         self._after()

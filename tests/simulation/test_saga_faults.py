@@ -1,7 +1,7 @@
 """Simulation tests of hundreds of sagas with an unreliable network, crashes, freezes and several coordinators.
 
 Every saga must complete or be fully compensated, and no effect may be applied twice. The simulation uses the real
-executor, an in-memory participant and a manual clock. Faults are drawn from a seed, so a failure can be reproduced.
+scheduler, an in-memory participant and a manual clock. Faults are drawn from a seed, so a failure can be reproduced.
 """
 
 import asyncio
@@ -17,11 +17,11 @@ from dockyard.cluster.lease_store import Member
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
 from dockyard.saga.definition import Activity, RetryPolicy, SagaPlan, Step, StepKind
-from dockyard.saga.executor import SagaExecutor
-from dockyard.saga.log import LogAppendRequest, SagaInstance, StoredSaga
+from dockyard.saga.log import ENDED, AppendResult, LogAppendRequest, Room, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import Ended
+from dockyard.saga.scheduler import SagaScheduler
 from dockyard.saga.state_machine import SagaState
-from dockyard.saga.step_invoker import ActivityAttempt, SagaParticipant
+from dockyard.saga.step_invoker import ActivityAttempt, SagaParticipant, StepInvoker
 from tests.fakes.lease_store import MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
@@ -131,13 +131,13 @@ class FaultySagaLogConnection:
         self._random = random
         self.is_disconnected = False
 
-    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Sequence[AppendResult]:
         await self._process.wait_until_running()
         self.maybe_fail_before_commit()
-        conflicts = await self._log.write(appends)
+        results = await self._log.write(appends)
         self.maybe_fail_after_commit()
         await self._process.wait_until_running()
-        return conflicts
+        return results
 
     def maybe_fail_before_commit(self) -> None:
         self._maybe_fail(UnavailableError("the saga log is unavailable"))
@@ -145,20 +145,16 @@ class FaultySagaLogConnection:
     def maybe_fail_after_commit(self) -> None:
         self._maybe_fail(InDoubtError("connection lost during commit"))
 
-    async def wake_due(self, limit: int) -> Sequence[str]:
+    async def find_runnable(
+        self, rooms: Mapping[str, Room], excluded_owners: Collection[int], excluded_ids: Collection[str]
+    ) -> Mapping[str, StoredSaga | None]:
         self.maybe_fail_before_commit()
-        saga_ids = await self._log.wake_due(limit)
-        self.maybe_fail_after_commit()
-        return saga_ids
-
-    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        self._maybe_fail(UnavailableError("the saga log is unavailable"))
-        return await self._log.list_unfinished(after, limit, excluded_owners)
+        found = await self._log.find_runnable(rooms, excluded_owners, excluded_ids)
+        await self._process.wait_until_running()
+        return found
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
-        stored = await self._log.load(saga_ids)
-        await self._process.wait_until_running()
-        return stored
+        return await self._log.load(saga_ids)
 
     def _maybe_fail(self, error: DockyardError) -> None:
         if self.is_disconnected or self._random.random() < self._profile.write_fails:
@@ -205,7 +201,7 @@ class FaultyLeaseStore:
 
 @dataclass(frozen=True, slots=True)
 class SimulatedCoordinator:
-    executor: SagaExecutor
+    scheduler: SagaScheduler
     membership: ClusterMembership
     connection: FaultySagaLogConnection
     process: FreezableProcessClock
@@ -242,7 +238,7 @@ class SagaFaultSimulation:
             self._start_sagas(running)
             next_crash = self.profile.crash_interval_seconds or RUN_SECONDS_MAX
             next_freeze = self.profile.freeze_interval_seconds or RUN_SECONDS_MAX
-            while await self._has_unfinished():
+            while self.log.statuses() != {ENDED}:
                 await self._tick(running)
                 now = self.clock.monotonic()
                 if now > next_crash and self.crashes < CRASHES_MAX:
@@ -266,23 +262,19 @@ class SagaFaultSimulation:
     ) -> dict[str, SagaParticipant]:
         return {"shop": FreezableParticipantClient(self.shop, process)}
 
-    async def _has_unfinished(self) -> bool:
-        return bool(await self.log.list_unfinished("", 1))
-
     def _start_sagas(self, running: Sequence[SimulatedCoordinator]) -> None:
-        """Spread the simulated sagas over the coordinators, and leave some unowned to force takeovers."""
+        """Spread the simulated sagas over the coordinators, and leave some for them to find."""
         for number, name in enumerate(self.saga_ids):
             owner = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
-            owner_token = owner.membership.token if owner else 0
-            instance = SagaInstance(name, self.saga.name, 1, {}, "", self.clock.now(), owner_token=owner_token)
+            instance = SagaInstance(name, self.saga.name, 1, {}, "", self.clock.now())
             self.log.start([instance])
             if owner:
-                owner.executor.start([instance])
+                owner.scheduler.offer([instance])
 
     async def _tick(self, running: Sequence[SimulatedCoordinator]) -> None:
         await run_until_idle(15)
         if self.random.random() < self.profile.cancelled:
-            running[0].executor.request_cancel(self.random.choice(self.saga_ids), "changed my mind")
+            running[0].scheduler.request_cancel(self.random.choice(self.saga_ids), "changed my mind")
         self.clock.advance(0.1)
 
     def _start_coordinator(self, group: asyncio.TaskGroup) -> SimulatedCoordinator:
@@ -291,9 +283,9 @@ class SagaFaultSimulation:
         membership = ClusterMembership(
             FaultyLeaseStore(self.leases, connection, process, self.profile, self.random), process
         )
-        executor = SagaExecutor(
+        scheduler = SagaScheduler(
             [self.saga],
-            self._participants(process, connection),
+            StepInvoker(self._participants(process, connection), process),
             connection,
             membership,
             process,
@@ -305,7 +297,7 @@ class SagaFaultSimulation:
             if self.profile.local_commit
             else None,
         )
-        return SimulatedCoordinator(executor, membership, connection, process, group.create_task(executor.run()))
+        return SimulatedCoordinator(scheduler, membership, connection, process, group.create_task(scheduler.run()))
 
     def _crash(self, coordinator: SimulatedCoordinator) -> None:
         """Crash a simulated saga coordinator, so that it does nothing more and loses its unsaved log entries."""
@@ -363,7 +355,7 @@ async def test_every_saga_completes_or_is_fully_compensated(profile: FaultProfil
 async def check_invariants(simulation: SagaFaultSimulation) -> None:
     """Assert that every saga completed or was fully compensated, with no duplicate effect.
 
-    The outcomes that the executors reported must also match the log.
+    The outcomes that the schedulers reported must also match the log.
     """
     stored = await simulation.log.load(simulation.saga_ids)
     outcomes = {name: _outcome(stored[name]) for name in simulation.saga_ids}

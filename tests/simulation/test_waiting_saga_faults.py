@@ -26,7 +26,6 @@ from dockyard.saga.definition import (
     StepKind,
     WaitActivity,
 )
-from dockyard.saga.log import ENDED
 from dockyard.saga.log_entries import WAIT_TIMED_OUT, AnyLogEntry, CancelRequested, SelectionEntry
 from dockyard.saga.selection import apply_selections
 from dockyard.saga.state_machine import COMPLETED, SagaState, fold
@@ -151,8 +150,8 @@ class WaitingSagaSimulation(SagaFaultSimulation):
     def timeout(self, saga_id: str) -> timedelta:
         return LONG_TIMEOUT if saga_id in self._patient else timedelta(seconds=self.random.uniform(1, 8))
 
-    def _plan_events(self, saga_id: str) -> list[tuple[float, Callable[[], Awaitable[bool]], str]]:
-        """Return a saga's events with their times. Each returns whether it has woken the saga up."""
+    def _plan_events(self, saga_id: str) -> list[tuple[float, Callable[[], Awaitable[None]], str]]:
+        """Return a saga's events with their times."""
         abort, finish = partial(self._abort, saga_id), partial(self._finish_charge, saga_id)
         verdicts = [
             (step, self.random.choice(["yes", "no"])) for step in DEFAULTS for _ in range(self.random.randint(1, 2))
@@ -162,29 +161,31 @@ class WaitingSagaSimulation(SagaFaultSimulation):
         events = self.random.choices([events, [*events, abort], [abort]], weights=[6, 2, 2])[0]
         return [(self.random.uniform(0, EVENTS_UNTIL_SECONDS), event, saga_id) for event in events]
 
-    async def _signal(self, saga_id: str, step: str, verdict: str) -> bool:
+    async def _signal(self, saga_id: str, step: str, verdict: str) -> None:
         outcome = await self.waits.store_signal(saga_id, step, verdict)
         self.signals[saga_id, step].append((verdict, outcome))
-        return outcome is SignalOutcome.ACCEPTED and self.log.wake(saga_id)
+        if outcome is SignalOutcome.ACCEPTED:
+            self.log.wake(saga_id)
 
-    async def _abort(self, saga_id: str) -> bool:
-        if not self._participant.abort(saga_id):
-            return False
-        self.aborted.add(saga_id)
-        return self.log.abort(saga_id, ABORT)
+    async def _abort(self, saga_id: str) -> None:
+        if self._participant.abort(saga_id):
+            self.aborted.add(saga_id)
+            self.log.abort(saga_id, ABORT)
 
-    async def _finish_charge(self, saga_id: str) -> bool:
-        return self._participant.finish(saga_id) and self.log.wake(saga_id)
+    async def _finish_charge(self, saga_id: str) -> None:
+        if self._participant.finish(saga_id):
+            self.log.wake(saga_id)
 
     async def _tick(self, running: Sequence[SimulatedCoordinator]) -> None:
         while self._events and self._events[-1][0] <= self.clock.monotonic():
             _, event, saga_id = self._events.pop()
+            await event()
             # The replica that has committed the event acts on it, unless it crashes first.
-            executor, is_alive = self.random.choice(running).executor, self.random.random() < 0.7
-            if await event() and is_alive:
-                executor.resume_soon([saga_id])
-            if saga_id in self.aborted and is_alive:
-                executor.request_cancel(saga_id, ABORT.reason, ABORT.code)
+            if self.random.random() < 0.7:
+                scheduler = self.random.choice(running).scheduler
+                scheduler.poll_soon()
+                if saga_id in self.aborted:
+                    scheduler.request_cancel(saga_id, ABORT.reason, ABORT.code)
         await super()._tick(running)
 
     def _new_shop(self, network: SimulatedNetwork) -> FakeParticipant:
@@ -196,9 +197,6 @@ class WaitingSagaSimulation(SagaFaultSimulation):
     ) -> dict[str, SagaParticipant]:
         waits = FreezableParticipantClient(FaultyWaits(self, connection), process)
         return {**super()._participants(process, connection), WAIT: waits}
-
-    async def _has_unfinished(self) -> bool:
-        return any(self.log.status(saga_id) != ENDED for saga_id in self.saga_ids)
 
     async def check_invariants(self) -> list[SagaState]:
         """Assert that each saga has all of its selected effects or none, and used the signals that won."""

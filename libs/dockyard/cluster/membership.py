@@ -24,8 +24,7 @@ class ClusterMembership:
 
     Call `join`, then `keep_alive`. If that raises, call `join` again to get a new fencing token.
 
-    The work of a failed replica is divided among the live ones (`is_owner`). Replicas may briefly disagree about the
-    membership and claim the same work; the fencing token resolves the conflict.
+    Replicas may briefly disagree about the membership and claim the same work; the fencing token resolves the conflict.
 
     Attributes:
         highest_token: The highest fencing token seen, whether or not its replica is alive. A replica with a higher

@@ -242,7 +242,7 @@ async def open_context(
     database = open_pool(settings.database_pool_size, application)
     short_timeouts = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
     short_lock_database = open_pool(SHORT_LOCK_POOL_SIZE, application, timeouts=short_timeouts, pool="short_lock")
-    reserved_database = open_pool(RESERVED_POOL_SIZE, application, pool="reserved")
+    reserved_database = open_pool(RESERVED_POOL_SIZE, application, pool="reserved", cache_plans=True)
     cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
     async with AsyncExitStack() as stack:
         for pool in (database, short_lock_database, reserved_database, cluster_database):

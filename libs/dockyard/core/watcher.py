@@ -109,10 +109,6 @@ class Watcher(Generic[T]):
         if len(self._local_keys) > LOCAL_KEYS_MAX:
             self._local_keys.popitem(last=False)
 
-    def is_awaited(self, key: str) -> bool:
-        """Return whether a request on this replica is subscribed to a record."""
-        return key in self._subscriptions
-
     @contextmanager
     def subscribe(self, key: str) -> Iterator[RecordSubscription[T]]:
         """Collect a record's changes during the block. To miss none, subscribe before reading or changing it."""

@@ -49,6 +49,9 @@ SESSION_SETTINGS = {
     # A plan that was cached while a table was small would still scan the whole table when it has grown (ADR 64).
     "plan_cache_mode": "force_custom_plan",
 }
+# For a pool that runs only the framework's lookups by key. It plans each once, and with an index however small the
+# table is. The penalty for a sequential scan would otherwise trigger the compiler.
+INDEX_PLAN_SETTINGS = {"plan_cache_mode": "force_generic_plan", "enable_seqscan": "off", "jit": "off"}
 # An acknowledged commit must survive a crash. Every other value guarantees that, and is kept.
 ENSURE_SYNCHRONOUS_COMMIT = (
     "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
@@ -148,6 +151,7 @@ class Database:
         timeouts: DatabaseTimeouts = DEFAULT_TIMEOUTS,
         pool: str = "ordinary",
         rebuild_schema: str = "",
+        cache_plans: bool = False,
     ) -> "Database":
         """Create a database connection pool that connects on first use.
 
@@ -158,8 +162,9 @@ class Database:
             timeouts: The timeouts of the connections.
             pool: The pool's label in metrics.
             rebuild_schema: The schema with the tables of a projection's rebuild. It comes first in the search path.
+            cache_plans: Apply `INDEX_PLAN_SETTINGS`. Only for a pool that runs no application code.
         """
-        settings = SESSION_SETTINGS | timeouts.to_settings()
+        settings = SESSION_SETTINGS | timeouts.to_settings() | (INDEX_PLAN_SETTINGS if cache_plans else {})
         database = cls(url, pool_size, application_name, settings, timeouts, rebuild_schema)
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)

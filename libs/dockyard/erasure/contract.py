@@ -46,4 +46,5 @@ def erase_action(participant: str) -> Action[ErasureRequest, ErasureResult]:
         request=ErasureRequest,
         result=ErasureResult,
         describe=lambda result: f"older events with plain data: {result.plain_events}" if result.plain_events else "",
+        timeout_seconds=60,
     )

@@ -28,8 +28,8 @@ from dockyard.transaction import Transaction
 ErasureFunction = Callable[[Transaction, ErasureRequest], Awaitable[None]]
 
 PENDING_TIMEOUT = timedelta(days=30)
-# The deadline of one attempt, and the part of it that the search for older data and the wait for transactions may take.
-ATTEMPT_TIMEOUT_SECONDS, SEARCH_SECONDS_MAX, TRANSACTION_WAIT_SECONDS_MAX = 60.0, 2.0, 2.0
+# The parts of an attempt's timeout that the search for older data and the wait for transactions may take.
+SEARCH_SECONDS_MAX, TRANSACTION_WAIT_SECONDS_MAX = 2.0, 2.0
 POLL_INTERVAL_SECONDS = 0.05
 STREAMS_PER_PAGE = 200
 

@@ -11,7 +11,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
 from dockyard.db.transaction_guard import refuse_inside_transaction
-from dockyard.errors import UnavailableError
+from dockyard.errors import UnavailableError, check_timeout
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
@@ -20,7 +20,7 @@ from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.eventsourcing.tracking import Listeners
 from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import Invocation, Watchdog, check_timeout
+from dockyard.execution.watchdog import Invocation, Watchdog
 
 EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
 BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]

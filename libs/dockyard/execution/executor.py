@@ -17,8 +17,7 @@ from sqlalchemy.exc import StatementError
 
 from dockyard.core.context import SHORT_LOCK_POOL_SIZE, ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError
-from dockyard.execution.watchdog import check_timeout
+from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError, check_timeout
 from dockyard.runtime.batching import MONOTONIC, Batcher, LingerPolicy
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
@@ -32,6 +31,8 @@ TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[Out
 GROUP_SIZE_MAX = 128
 # How long an invocation may wait for its turn before it fails with a retryable error.
 QUEUE_SECONDS_MAX = 5.0
+# The code of that error if the invocation never began, and so has not waited for a locked row either.
+QUEUE_TIMEOUT = "queue-timeout"
 
 log = get_logger(__name__)
 
@@ -64,6 +65,7 @@ class _Ticket(Generic[ItemT]):
 
     item: ItemT
     is_queued: bool = True
+    has_begun: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,13 +137,17 @@ class Executor(Generic[ItemT, OutcomeT]):
         )
         context.on_drain(self._singles.drain)
 
-    async def submit(self, item: ItemT, *, key: Hashable = None, deadline_at: float = math.inf) -> OutcomeT:
+    async def submit(
+        self, item: ItemT, *, key: Hashable = None, deadline_at: float = math.inf, caller_seconds: float = math.inf
+    ) -> OutcomeT:
         """Run an invocation, and return its outcome after the commit. Once it has begun, cancelling does not stop it.
 
         Args:
             item: Passed to the body.
             key: Invocations with the same key run in order, in separate transactions.
             deadline_at: The monotonic time after which the invocation is not begun.
+            caller_seconds: How long the caller waits for the response. The invocation must begin within half of that,
+                so that the caller learns in time that it has not.
 
         Raises:
             UnavailableError: If nothing was committed, for example after too long a wait for its turn.
@@ -149,19 +155,22 @@ class Executor(Generic[ItemT, OutcomeT]):
             Exception: Whatever the body raised. Nothing was committed.
         """
         ticket, wait_seconds = _Ticket(item), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
-        work = self._execute(ticket, key, min(deadline_at, MONOTONIC() + wait_seconds))
-        task = asyncio.get_running_loop().create_task(work)
+        start_by = min(deadline_at, MONOTONIC() + wait_seconds)
+        task = asyncio.get_running_loop().create_task(self._execute(ticket, key, start_by))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         try:
-            await asyncio.wait([task], timeout=wait_seconds)
+            await asyncio.wait([task], timeout=min(wait_seconds, caller_seconds / 2))
+            if not task.done() and ticket.has_begun and ticket.is_queued:
+                await asyncio.wait([task], timeout=start_by - MONOTONIC())
             while not task.done() and not ticket.is_queued:
                 await asyncio.wait([task], timeout=wait_seconds)
         finally:
             if ticket.is_queued:
                 task.cancel()
         if not task.done():
-            raise OverloadedError(f"{self._name} is busy, or waits for a locked row; retry", retry_after_seconds=1.0)
+            problem, code = ("waits for a locked row", "") if ticket.has_begun else ("is busy", QUEUE_TIMEOUT)
+            raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
         finished = task.result()
         if finished.error is not None:
             raise finished.error
@@ -230,7 +239,7 @@ class Executor(Generic[ItemT, OutcomeT]):
 
 def _set_queued(tickets: Sequence[_Ticket[Any]], *, is_queued: bool) -> None:
     for ticket in tickets:
-        ticket.is_queued = is_queued
+        ticket.is_queued, ticket.has_begun = is_queued, True
 
 
 def _name_locked_row(error: LockTimeoutError) -> LockTimeoutError:

@@ -19,7 +19,6 @@ from dockyard.telemetry.logs import get_logger
 
 R = TypeVar("R")
 
-TIMEOUT_SECONDS_MAX = 3600.0
 # How long a cancelled handler may take to clean up, which includes cancelling its statement at the server.
 CLEAN_UP_SECONDS = 0.25
 
@@ -45,12 +44,6 @@ class Invocation(Generic[R]):
     function: Callable[[], Awaitable[R]]
     timeout_seconds: float | None = None
     variables: Context = field(default_factory=copy_context)
-
-
-def check_timeout(seconds: float | None) -> None:
-    """Raise `ValueError` unless a handler's timeout is None or in the allowed range."""
-    if seconds is not None and not 0 < seconds <= TIMEOUT_SECONDS_MAX:
-        raise ValueError(f"timeout_seconds must be above 0 and at most {TIMEOUT_SECONDS_MAX:g}, not {seconds}")
 
 
 class Watchdog:

@@ -7,9 +7,8 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dockyard.core.context import ServiceContext
-from dockyard.errors import StartupError
+from dockyard.errors import StartupError, check_timeout
 from dockyard.execution.signatures import check_handler
-from dockyard.execution.watchdog import check_timeout
 from dockyard.kafka.importer import Importer, ImportHandler, MessageHandler
 from dockyard.kafka.records import ANY_TYPE, to_record
 from dockyard.kafka.settings import KafkaSettings

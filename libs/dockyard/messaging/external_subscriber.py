@@ -18,9 +18,9 @@ import httpx
 from opentelemetry.context import Context
 
 from dockyard.core.context import ServiceContext
-from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, UnavailableError, UnknownContractError
+from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, UnavailableError, UnknownContractError, check_timeout
 from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import CLEAN_UP_SECONDS, Invocation, check_timeout, run_handler
+from dockyard.execution.watchdog import CLEAN_UP_SECONDS, Invocation, run_handler
 from dockyard.messaging.delivery_queue import (
     BACKOFF_SECONDS_MAX,
     GROUP_PREFIX,

@@ -9,9 +9,9 @@ from typing import Any
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
-from dockyard.errors import UnknownContractError
+from dockyard.errors import UnknownContractError, check_timeout
 from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import Invocation, check_timeout, run_handler
+from dockyard.execution.watchdog import Invocation, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redelivery import AfterCommit
 from dockyard.messaging.topics import Topic

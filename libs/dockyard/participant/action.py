@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar, overload
 
+from dockyard.errors import check_timeout
 from dockyard.payloads import Codec
 from dockyard.personal_data import refuse_personal_data
 
@@ -35,6 +36,8 @@ class Action(Generic[RequestT, ResultT]):
             `name`.
         describe: Returns the text with which timelines show a result, such as "49.99 EUR". By default they list all its
             fields.
+        timeout_seconds: How long the participant's handler may run. The participant and the steps of every coordinator
+            derive their default timeouts from it. Set it for an action that may take more than 4 seconds.
 
     Attributes:
         request_codec: Converts requests to and from bytes and JSON.
@@ -56,11 +59,18 @@ class Action(Generic[RequestT, ResultT]):
         result: type[ResultT],
         resource: str = "",
         describe: Callable[[ResultT], str] | None = None,
+        timeout_seconds: float | None = None,
     ) -> None: ...
 
     @overload
     def __init__(
-        self: "Action[RequestT, None]", participant: str, name: str, *, request: type[RequestT], resource: str = ""
+        self: "Action[RequestT, None]",
+        participant: str,
+        name: str,
+        *,
+        request: type[RequestT],
+        resource: str = "",
+        timeout_seconds: float | None = None,
     ) -> None: ...
 
     def __init__(
@@ -72,7 +82,10 @@ class Action(Generic[RequestT, ResultT]):
         result: Any = None,
         resource: str = "",
         describe: Callable[[ResultT], str] | None = None,
+        timeout_seconds: float | None = None,
     ) -> None:
+        check_timeout(timeout_seconds)
+        self.timeout_seconds = timeout_seconds
         self.participant = _validate_name("participant", participant)
         self.name = _validate_name("name", name)
         self.resource = _validate_name("resource", resource or name)

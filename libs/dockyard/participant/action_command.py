@@ -1,5 +1,6 @@
 """The command that performs, confirms or compensates an action, and the listeners for outcomes that come later."""
 
+import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import Context as Variables
 from contextvars import copy_context
@@ -45,6 +46,7 @@ class ActionCommand:
         mode: Whether the action takes effect at once, as a hold, or in a prepared transaction.
         coordinator: The service to ask about an expired hold and before purging. If empty, neither happens.
         hold_timeout_ms: How long a hold lasts before the coordinator is asked. 0 selects the service's default.
+        caller_seconds: How long the coordinator waits for the response.
         trace_context: The trace context in which the handler runs.
         variables: The caller's context variables, of which the handler gets a copy.
         is_saga_step: True if a retry gets the first attempt's result even if its request differs.
@@ -66,6 +68,7 @@ class ActionCommand:
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
     coordinator: str = ""
     hold_timeout_ms: int = 0
+    caller_seconds: float = math.inf
     trace_context: Context = field(default_factory=get_current, repr=False)
     variables: Variables = field(default_factory=copy_context, repr=False)
     is_saga_step: bool = False

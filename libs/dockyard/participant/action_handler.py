@@ -157,7 +157,9 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
                 return to_result(await prepares.prepare(command, deadline_at), self.action.result_codec)
             await prepares.finish(command)  # Its idempotency record is stored afterwards.
         executor = context.get(self._create_executor)
-        outcome = await executor.submit(command, key=command.step_key, deadline_at=deadline_at)
+        outcome = await executor.submit(
+            command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
+        )
         return to_result(outcome, self.action.result_codec)
 
     async def execute_in_unit(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Any]:

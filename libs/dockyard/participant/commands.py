@@ -181,7 +181,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         Raises:
             RejectedError: If the stored result is a rejection.
         """
-        record = (await _load_key_results(self._get_context(), callers_key(key))).get(self.name)
+        record = (await load_key_results(self._get_context(), callers_key(key))).get(self.name)
         return self._replay(record) if record else None
 
     @property
@@ -246,7 +246,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         """Answer a request whose key this process is handling. The request in progress may itself be a replay."""
         in_progress = self._in_progress[key].fingerprint.stored
         report_command(is_replay=True)
-        record = (await _load_key_results(self._get_context(), key)).get(self.name)
+        record = (await load_key_results(self._get_context(), key)).get(self.name)
         if not content.matches(record.fingerprint if record else in_progress):
             raise key_reused_error()
         if record is None:
@@ -330,11 +330,11 @@ async def bind_key(context: ServiceContext, key: str, operation: str, fingerprin
 
 async def is_request_recorded(context: ServiceContext, key: ClientKey) -> bool:
     """Return whether a result is stored for the current caller's key, and for the HTTP request that carried it."""
-    records = await _load_key_results(context, callers_key(key))
+    records = await load_key_results(context, callers_key(key))
     return any(Fingerprint(key.http_digest).matches(record.fingerprint) for record in records.values())
 
 
-async def _load_key_results(context: ServiceContext, key: str) -> dict[str, _KeyResult]:
+async def load_key_results(context: ServiceContext, key: str) -> dict[str, _KeyResult]:
     """Return the results that are stored under an idempotency key, by operation."""
     async with context.database.read() as connection:
         rows = await connection.execute(SELECT_KEY_RESULTS, {"transaction_id": key_transaction_id(key)})

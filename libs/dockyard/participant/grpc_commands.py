@@ -112,19 +112,20 @@ class ActionDispatcher:
             mode=MODES_FROM_PROTO[message.mode],
             coordinator=message.coordinator,
             hold_timeout_ms=message.hold_timeout_ms,
+            caller_seconds=message.time_left_ms / 1000 or math.inf,
             is_saga_step=bool(message.coordinator),
         )
-        result = await self._run(command, message.time_left_ms / 1000 or math.inf)
+        result = await self._run(command)
         return action.result_codec.encode(result) if operation is Operation.DO else b""
 
-    async def _run(self, command: ActionCommand, seconds_left: float) -> Any:
+    async def _run(self, command: ActionCommand) -> Any:
         """Run a command. If its handler times out after the coordinator has stopped waiting, tell the next attempt.
 
         The coordinator would otherwise take every attempt for an outage, and never park the saga.
         """
         if message := self._late_timeouts.pop(command.key, ""):
             raise InDoubtError(message, code=HandlerTimeoutError.default_code)
-        gives_up_at = MONOTONIC() + seconds_left
+        gives_up_at = MONOTONIC() + command.caller_seconds
         try:
             return await self._runtime.execute(command, current_request().deadline)
         except DockyardError as error:

@@ -146,6 +146,11 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         return None if self._has_phase("compensate") else decorator_name(self.function, "compensate")
 
     @property
+    def timeout_seconds(self) -> float | None:
+        """The timeout of each of the action's functions, or None for the default of a handler."""
+        return self.options.timeout_seconds
+
+    @property
     def has_tcc(self) -> bool:
         """True if the action has the try, confirm and cancel phases of TCC."""
         return all(map(self._has_phase, TCC_PHASES))
@@ -246,6 +251,10 @@ class ParticipantRuntime:
     def get_action(self, name: str) -> Action[Any, Any]:
         """Return the contract of an action. Raises `UnknownContractError` if the service does not implement it."""
         return self._get(name).action
+
+    def find_timeout(self, name: str) -> float | None:
+        """Return the timeout in seconds that an action was declared with, or None."""
+        return self._actions[name].timeout_seconds if name in self._actions else None
 
     def require_public(self, name: str) -> None:
         """Raise `PermissionDeniedError` if only the service's own sagas may run an action."""

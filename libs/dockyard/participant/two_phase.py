@@ -84,7 +84,9 @@ class TwoPhaseResource:
         self.check_name(command)
         try:
             async with self._steps.hold(command.step_key):
-                outcome = await self._executor.submit((command, deadline_at), deadline_at=deadline_at)
+                outcome = await self._executor.submit(
+                    (command, deadline_at), deadline_at=deadline_at, caller_seconds=command.caller_seconds
+                )
         except ObjectNotInPrerequisiteStateError as error:
             await self.require_support()
             raise UnavailableError(f"the transaction could not be prepared: {error}") from error

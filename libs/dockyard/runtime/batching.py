@@ -19,7 +19,7 @@ from opentelemetry import trace
 from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError, UnavailableError
 from dockyard.runtime import progress
 from dockyard.runtime.clock import SystemClock, fail_on_stray_cancellation
-from dockyard.runtime.request_metadata import BACKGROUND_METADATA, current_request
+from dockyard.runtime.request_metadata import current_request
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import batch_context, use_context
 
@@ -69,7 +69,7 @@ class _BatcherQueueEntry(Generic[C, R]):
         "trace_context",
     )
 
-    def __init__(self, item: C, future: "asyncio.Future[R] | None", *, deadline: float = math.inf) -> None:
+    def __init__(self, item: C, future: "asyncio.Future[R]", *, deadline: float = math.inf) -> None:
         self.item = item
         self.future = future
         self.key: Hashable = None
@@ -77,8 +77,7 @@ class _BatcherQueueEntry(Generic[C, R]):
         self.locked_row: Hashable = None
         # True if the result arrives after the batch has finished.
         self.is_pending = False
-        # An offered item has no waiting caller, so it does not expire with the current request.
-        self.request = BACKGROUND_METADATA if future is None else current_request()
+        self.request = current_request()
         self.trace_context = otel_context.get_current()
 
 
@@ -98,7 +97,6 @@ class Batcher(Generic[C, R]):
         queue_size_max: The maximum number of queued items.
         in_flight_max: The maximum number of batches that run concurrently.
         key: Returns an item's key. Items with the same key run in order, never in one batch or concurrently.
-        on_error: Called when an item from `offer` fails.
         blocked_handler: Reruns the items for which `handler` returned `LockTimeoutError`, grouped by row, and waits for
             the lock. `handler` then never has to wait, so a lock delays only the items that need it. It cannot be
             combined with `key`.
@@ -118,7 +116,6 @@ class Batcher(Generic[C, R]):
         queue_size_max: int = 4096,
         in_flight_max: int = 1,
         key: Callable[[C], Hashable] | None = None,
-        on_error: Callable[[C, BaseException], None] | None = None,
         blocked_handler: BatchHandler[C, R] | None = None,
         blocked_in_flight_max: int = 1,
         rank: Callable[[C], Any] | None = None,
@@ -138,7 +135,6 @@ class Batcher(Generic[C, R]):
         self._queue_size_max = queue_size_max
         self._in_flight_max = in_flight_max
         self._key = key
-        self._on_error = on_error
         self._queue: deque[_BatcherQueueEntry[C, R]] = deque()
         self._busy_keys: set[Hashable] = set()
         self._busy_rows: set[Hashable] = set()
@@ -161,12 +157,11 @@ class Batcher(Generic[C, R]):
         self._pending_results: set[asyncio.Future[Any]] = set()
         self._closed = False
 
-    async def submit(self, item: C, *, lazy: bool = False, deadline: float = math.inf) -> R:
+    async def submit(self, item: C, *, deadline: float = math.inf) -> R:
         """Queue an item for the next batch, wait for that batch, and return the item's result.
 
         Args:
             item: The item to pass to the handler.
-            lazy: If true, the item does not trigger a batch. The caller must ensure that another item does.
             deadline: The monotonic time after which the item is not started.
 
         Raises:
@@ -175,19 +170,11 @@ class Batcher(Generic[C, R]):
             Exception: The error that the handler returned or raised for this item.
         """
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
-        self._enqueue(_BatcherQueueEntry(item, future, deadline=deadline), lazy)
+        self._enqueue(_BatcherQueueEntry(item, future, deadline=deadline))
         try:
             return await future
         finally:
             del future  # Breaks the cycle future -> error -> traceback -> this frame, which keeps the item in memory.
-
-    def offer(self, item: C) -> None:
-        """Queue an item for the next batch without waiting for its result. A failure is passed to `on_error`.
-
-        Raises:
-            UnavailableError: If the batcher is draining or its queue is full.
-        """
-        self._enqueue(_BatcherQueueEntry(item, None), lazy=False)
 
     def recheck_linger(self) -> None:
         """Wake a batch that is waiting for more items, so that it decides again whether to start now."""
@@ -204,7 +191,7 @@ class Batcher(Generic[C, R]):
         if self._blocked_batcher is not None:
             await self._blocked_batcher.drain()
 
-    def _enqueue(self, entry: _BatcherQueueEntry[C, R], lazy: bool) -> None:
+    def _enqueue(self, entry: _BatcherQueueEntry[C, R]) -> None:
         if self._closed:
             raise UnavailableError(f"{self.name} is shutting down")
         if self._key is not None:
@@ -220,8 +207,7 @@ class Batcher(Generic[C, R]):
             insort(self._queue, entry, key=lambda queued: rank(queued.item))
         if self._linger is not None:
             self.recheck_linger()
-        if not lazy:
-            self._ensure_worker()
+        self._ensure_worker()
 
     def _ensure_worker(self) -> None:
         if len(self._workers) < self._in_flight_max:
@@ -277,7 +263,7 @@ class Batcher(Generic[C, R]):
         now = self._monotonic()
         while self._queue and len(batch) < self._batch_size_max:
             entry = self._queue.popleft()
-            if entry.future is not None and entry.future.done():
+            if entry.future.done():
                 continue
             if entry.deadline <= now or entry.request.is_expired(now):
                 self._resolve(entry, UnavailableError("the deadline expired in the queue", code="deadline-exceeded"))
@@ -356,16 +342,13 @@ class Batcher(Generic[C, R]):
         outcome.add_done_callback(on_done)
 
     def _resolve(self, entry: _BatcherQueueEntry[C, R], outcome: R | BaseException) -> None:
-        if entry.future is None:
-            if isinstance(outcome, BaseException) and self._on_error is not None:
-                self._on_error(entry.item, outcome)
-        elif entry.future.done():
+        if entry.future.done():
             return
-        elif isinstance(outcome, LockTimeoutError) and self._blocked_batcher is not None:
+        if isinstance(outcome, LockTimeoutError) and self._blocked_batcher is not None:
             # If the row is unknown, the item gets its own batch.
             entry.locked_row = outcome.row or entry
             try:
-                self._blocked_batcher._enqueue(entry, lazy=False)
+                self._blocked_batcher._enqueue(entry)
             except UnavailableError as error:
                 entry.future.set_exception(error)
         elif isinstance(outcome, BaseException):

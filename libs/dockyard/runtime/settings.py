@@ -381,7 +381,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=2000,
         ge=1,
         le=100_000,
-        description="Maximum number of sagas in memory. Further sagas wait in the saga log.",
+        description="The most sagas of one kind that a replica runs at once, whatever their `concurrency_max`.",
     )
     audit_trail_timeout_seconds: float = Field(
         default=0.5, gt=0, le=60, description="How long a timeline waits for each participant's records."

@@ -20,12 +20,11 @@ async def confirm(tx: Transaction, run: SagaRun[TripRequest]) -> None:
 sagas = service.coordinator(booking)
 
 @service.app.post("/trips", dependencies=[Security(authenticate)])
-async def book_trip(request: TripRequest) -> str:
-    async with service.transaction() as tx:
-        trip_id = tx.new_id("trip")
-        sagas.start(tx, booking, trip_id, request)
-    return (await sagas.wait(trip_id, timeout_seconds=5)).state
+async def book_trip(request: TripRequest, key: IdempotencyKey) -> str:
+    return (await sagas.run(booking, request, key=key, wait_seconds=5)).state
 ```
+
+`sagas.start(tx, ...)` starts a saga that must commit together with other writes.
 
 There are three kinds of step:
 
@@ -43,9 +42,7 @@ Guarantees:
 
 * A started saga ends as completed or compensated, or is parked with a reason, despite crashes. If its replica fails,
   another one takes it over, and the old one can no longer write its log.
-* The log is durable at the start, at the pivot, at the decision to compensate, at each wait, condition, item list and
-  external step, and at the end. Step results are logged lazily: after a crash the steps since the last durable point
-  are sent again, and their idempotency records return the same results.
+* Every log entry is durable before the next step begins, so a crash repeats at most the steps in flight.
 * Either the pivot commits or an abort does, never both.
 * Of a signal, its timeout and an abort, exactly one ends a wait, and the sender learns if its signal was first.
 

@@ -29,6 +29,7 @@ from dockyard.saga.compiler import (
     step_action,
 )
 from dockyard.saga.definition import (
+    CONCURRENCY_MAX,
     DURATION_SECONDS_MAX,
     NOTHING_TO_UNDO,
     TIMEOUT_SECONDS,
@@ -215,7 +216,9 @@ class Saga(Generic[InputT]):
             attempts, up to 2 seconds apart. Attempts during a participant's outage are not counted.
         outage_wait_seconds: How long after its start the saga waits for an unreachable participant before the pivot,
             beyond the retry limit. It does not apply to the TCC and two-phase variants, which hold resources.
-        concurrency_max: The number of instances that run at once in one process. Unlimited by default.
+        concurrency_max: The number of instances that each replica runs at once, so three replicas run three times as
+            many. The others are rows that wait for their turn. One that sleeps or waits for a signal does not count,
+            and one that has a hold or must compensate does not wait. Defaults to 100.
         first_step: The name under which the saga's start and its `on_failure` function appear in logs and traces.
         group_commit: Let the local steps, pivots and `on_failure` functions of many sagas share database transactions.
             See `Service.action` for what a group shares.
@@ -242,7 +245,8 @@ class Saga(Generic[InputT]):
         self._declaration = Declaration(
             Codec(input), tuple(sensitive), first_step, retry, completion_retry, group_commit
         )
-        self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, concurrency_max, outage_wait_seconds)
+        limit = CONCURRENCY_MAX if concurrency_max is None else concurrency_max
+        self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, limit, outage_wait_seconds)
         fields = list(stored_keys(input).values())
         if unknown := [field for field in sensitive if field not in fields]:
             raise self._error(f"the sensitive field {unknown[0]!r} is not one of {', '.join(fields)}")
@@ -268,7 +272,7 @@ class Saga(Generic[InputT]):
         when: ConditionFunction[InputT] | None = None,
         on_pending: PendingFunction[InputT] | None = None,
         retry: RetryPolicy | None = None,
-        timeout_seconds: float = TIMEOUT_SECONDS,
+        timeout_seconds: float | None = None,
     ) -> SagaStep[ResultT]:
         """Add a step that calls a participant's action, and return the key to its result.
 
@@ -288,7 +292,8 @@ class Saga(Generic[InputT]):
             on_pending: A local function `(tx, run, pending)` that takes effect once, when the action is first pending.
                 It gets a `PendingStep`, and may run after `on_abort`. If it raises, the attempt has failed.
             retry: Replaces the saga's retry policy for this step.
-            timeout_seconds: The timeout of each attempt.
+            timeout_seconds: The timeout of each attempt. Defaults to 5 seconds more than the action's timeout, if its
+                contract or this service declares one, and otherwise to 5.
         """
         check_plain_function(request, "run")
         activity = RemoteActivity(action, name or action.name, build_request=request, timeout_seconds=timeout_seconds)
@@ -310,7 +315,7 @@ class Saga(Generic[InputT]):
         name: str = "",
         compensate: bool = True,
         retry: RetryPolicy | None = None,
-        timeout_seconds: float = TIMEOUT_SECONDS,
+        timeout_seconds: float | None = None,
     ) -> ForEachStep[ResultT]:
         """Add a step that calls an action once for each item, and return the key to a dict of the results.
 
@@ -328,7 +333,7 @@ class Saga(Generic[InputT]):
             name: Defaults to the action's name.
             compensate: Pass False if the action has no effect to reverse.
             retry: Replaces the saga's retry policy for each item.
-            timeout_seconds: The timeout of each attempt.
+            timeout_seconds: The timeout of each attempt. See `step`.
         """
         check_plain_function(requests, "run")
         check_plain_function(key, "request")
@@ -388,7 +393,7 @@ class Saga(Generic[InputT]):
         name: str = "",
         pivot: bool = False,
         retry: RetryPolicy | None = None,
-        timeout_seconds: float = TIMEOUT_SECONDS,
+        timeout_seconds: float | None = None,
     ) -> None:
         """Add a step that compensates what another saga of the same transaction has done with an action.
 
@@ -408,7 +413,7 @@ class Saga(Generic[InputT]):
             pivot: Make this step the pivot, so that the saga fails if the participant rejects the first compensation.
                 If it rejects a later one, the saga is parked.
             retry: Replaces the saga's retry policy for this step.
-            timeout_seconds: The timeout of each attempt.
+            timeout_seconds: The timeout of each attempt. See `step`.
         """
         subject, kind = step or action.name, self._next_kind(pivot=pivot)
         if kind is StepKind.COMPENSATABLE:
@@ -505,10 +510,10 @@ class Saga(Generic[InputT]):
             timeout_seconds: The deadline of each call of the function or its compensation.
             key_lifetime: How long the outside system remembers a key. See `Service.external_action`. Defaults to a day.
             idempotent: Save the step's three commits, for a call that is idempotent by its nature, such as a lookup.
-                The function and its compensation then take only `(run)`. After a crash, even a completed step may run
-                again, at the same time as its compensation or after it. If a step without a compensation is rejected
-                after an attempt in doubt, it is retried and then parked, unless the error has `is_stored=True`.
-                It is repeated at any age, so it must not rely on a key that the outside system forgets.
+                The function and its compensation then take only `(run)`. After a crash, a step that was in flight runs
+                again, and an attempt that timed out may overlap its compensation. If a step without a compensation is
+                rejected after an attempt in doubt, it is retried and then parked, unless the error has
+                `is_stored=True`. It is repeated at any age, so it must not rely on a key that expires.
         """
         if idempotent and key_lifetime not in {KEY_LIFETIME, None}:
             raise self._error("a step with `idempotent=True` is repeated at any age: remove that to use `key_lifetime`")
@@ -650,7 +655,7 @@ class Saga(Generic[InputT]):
         The pivot must be local, and the saga cannot wait. See ADR 10.
 
         Args:
-            concurrency_max: The number of instances that run at once in one process. The others wait without locks.
+            concurrency_max: The number of instances that each replica runs at once. The others wait without locks.
         """
         return self._derive(Variant(f"{self.name}-twophase", self.version, ExecutionMode.PREPARE, concurrency_max))
 

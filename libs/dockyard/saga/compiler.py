@@ -1,4 +1,4 @@
-"""Compilation of a saga's declaration into the plan that the executor runs, as a saga, TCC or two-phase commit.
+"""Compilation of a saga's declaration into the plan that the driver runs, as a saga, TCC or two-phase commit.
 
 Every plan starts with a step that does nothing, whose compensation is `on_failure`. Every plan has exactly one pivot.
 TCC and two-phase commit are sagas too: the tries or prepares are compensatable steps, the decision is the pivot, and
@@ -16,8 +16,10 @@ from dockyard.execution.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec
 from dockyard.saga.definition import (
+    HOLDING_QUEUE_WAIT_SECONDS,
     NOTHING_TO_UNDO,
     PHASE_PREFIXES,
+    QUEUE_WAIT_SECONDS,
     Decision,
     InvalidSagaDefinitionError,
     LocalActivity,
@@ -102,7 +104,7 @@ class Variant:
     name: str
     version: int
     mode: ExecutionMode
-    concurrency_max: int | None
+    concurrency_max: int
     outage_wait_seconds: float = 0.0
     parallel_tries: bool = False
     hold_timeout: timedelta = timedelta(0)
@@ -149,14 +151,18 @@ def compile_variant(declaration: Declaration, variant: Variant, coordinator: str
         raise InvalidSagaDefinitionError(f"saga {variant.name} has no steps; declare them before `service.coordinator`")
     check_waits(declaration, variant)
     declaration.is_compiled = True
+    steps = tuple(_with_saga_options(step, declaration, coordinator) for step in _arrange_steps(declaration, variant))
+    holding_seconds = variant.hold_timeout.total_seconds() / 2 or HOLDING_QUEUE_WAIT_SECONDS
     plan = SagaPlan(
         variant.name,
-        tuple(_with_saga_options(step, declaration, coordinator) for step in _arrange_steps(declaration, variant)),
+        steps,
         variant.version,
         variant.concurrency_max,
         variant.outage_wait_seconds,
         variant.mode,
         declaration.input_codec,
+        QUEUE_WAIT_SECONDS if variant.mode is ExecutionMode.IMMEDIATE else min(holding_seconds, QUEUE_WAIT_SECONDS),
+        next((step.name for step in steps[1:] if step.is_log_only), ""),
     )
     return CompiledSaga(plan, declaration)
 

@@ -32,7 +32,6 @@ from dockyard.saga.admin.types import DistributedTransactionSource, Timeline
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteActivity, SagaPlan
-from dockyard.saga.executor import saga_failpoints
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import SagaStatus, to_abort_failure, transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime
@@ -40,6 +39,7 @@ from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.undo import check_undo_steps, undoes_first_saga
 from dockyard.saga.versions import DeclaredSagas, register_sagas
 from dockyard.saga.waits import SignalOutcome
+from dockyard.saga.writer import saga_failpoints
 from dockyard.transaction import Transaction, must_be_awaited
 from dockyard.validation import TRANSACTION_ID
 
@@ -104,6 +104,43 @@ class Coordinator:
         self._sagas = sagas
         self._running = running
 
+    async def run(
+        self,
+        saga: Saga[InputT],
+        saga_input: InputT,
+        *,
+        key: str | None = None,
+        fingerprint: object = None,
+        wait_seconds: float = 5.0,
+        id_prefix: str = "saga",
+    ) -> SagaStatus:
+        """Start a saga once for each idempotency key, wait for it as `wait` does, and return its status.
+
+        Use `start` instead if the saga must commit together with other writes.
+
+        Args:
+            saga: One of the sagas that were passed to `Service.coordinator`.
+            saga_input: The value that the steps get as `run.input`.
+            key: The client's idempotency key. A later request from the same caller with the same key gets the status
+                of the first one's saga. Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, and until the saga has
+                ended. Without a key, every call starts a saga.
+            fingerprint: The content that must be equal in requests with one key, as for a command. Defaults to the
+                input.
+            wait_seconds: How long to wait for the saga. Defaults to 5. With 0, this returns once the saga is stored.
+            id_prefix: The start of the saga's id, which is `status.saga_id`. Defaults to `saga`.
+
+        Raises:
+            IdempotencyKeyReusedError: If the key was used with a different request.
+            InvalidRequestError: If the input is over 1 MiB, or has a NUL character, which PostgreSQL cannot store.
+            UnavailableError: If this call has started nothing. Retry.
+            InDoubtError: If the saga may have started. Retry with the same key.
+            RuntimeError: If the caller is inside a transaction.
+        """
+        refuse_inside_transaction(f"run the saga {saga.name}", "write `sagas.start(tx, saga, saga_id, input)`")
+        runtime = self._running().runtime
+        saga_id = runtime.context.ids.new(id_prefix)
+        return await runtime.run(self._find(saga, saga_id), saga_id, saga_input, key, fingerprint, wait_seconds)
+
     def start(self, tx: Transaction, saga: Saga[InputT], saga_id: str, saga_input: InputT) -> None:
         """Start a saga if and when `tx` commits. From then on it reaches an end or is parked, even after a crash.
 
@@ -120,11 +157,15 @@ class Coordinator:
             InvalidRequestError: If the input is over 1 MiB, or has a NUL character, which PostgreSQL cannot store.
             UnavailableError: If this replica is cut off from a participant that another replica can reach.
         """
+        compiled = self._find(saga, saga_id)
+        self._running().runtime.start(tx, compiled, saga_id, saga_input)
+
+    def _find(self, saga: Saga[Any], saga_id: str) -> CompiledSaga:
         compiled = self._sagas.get((saga.name, saga.version))
         if compiled is None:
             raise ValueError(f"version {saga.version} of saga {saga.name} was not passed to `service.coordinator`")
         _check_saga_id(saga_id, compiled.plan)
-        self._running().runtime.start(tx, compiled, saga_id, saga_input)
+        return compiled
 
     @must_be_awaited
     async def abort(self, tx: Transaction, saga_id: str, code: str, message: str) -> bool:

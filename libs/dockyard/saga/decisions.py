@@ -1,7 +1,8 @@
 """The decision log: the column `decision` of a saga's row, which an abort and the pivot compete for.
 
 Each sets it in its own database transaction, together with its other writes, and only if it is still empty. The row
-lock serialises them, so exactly one wins. See docs/coordination.md.
+lock serialises them, so exactly one wins. A decision without a handler is set by the log's writer.
+See docs/coordination.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,10 +32,11 @@ LOCK = text(
      WHERE saga_id = :saga_id FOR UPDATE
     """
 )
-# `wake_at` ends a wait that the saga is about to begin.
+# `wake_at` ends the saga's wait, or one that it is about to begin.
 ABORT = text(
     """
-    UPDATE dockyard.sagas SET decision = 'abort', abort_code = :code, abort_message = :message, wake_at = now()
+    UPDATE dockyard.sagas
+       SET decision = 'abort', abort_code = :code, abort_message = :message, wake_at = now(), is_urgent = true
      WHERE saga_id = :saga_id
     """
 )

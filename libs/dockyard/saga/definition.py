@@ -1,6 +1,6 @@
 """The model of a saga: a plan of steps, each with an activity that performs it and one that compensates it.
 
-`Saga` creates the steps, `dockyard.saga.compiler` arranges them in a plan, and the executor passes their activities
+`Saga` creates the steps, `dockyard.saga.compiler` arranges them in a plan, and the driver passes their activities
 to the participants unchanged. The step kinds follow Garcia-Molina and Salem, "Sagas", SIGMOD 1987, and Richardson,
 "Microservices Patterns", ch. 4. See docs/coordination.md and ADR 5.
 """
@@ -24,6 +24,10 @@ if TYPE_CHECKING:
 ATTEMPTS_MAX = 1000
 DURATION_SECONDS_MAX = 3600.0
 TIMEOUT_SECONDS = 5.0
+CONCURRENCY_MAX = 100
+# For how long attempts that only waited in a queue are not counted before the pivot. TCC and two-phase commit must stay
+# below the defaults of `HOLD_TIMEOUT_SECONDS` and `PREPARED_TX_RESOLVE_AFTER_SECONDS`.
+QUEUE_WAIT_SECONDS, HOLDING_QUEUE_WAIT_SECONDS = 600.0, 15.0
 NO_PAYLOAD: Codec[Any] = Codec(None)
 
 # The participants inside the coordinator's process. No service can have these names.
@@ -84,7 +88,7 @@ class RemoteActivity:
         mode: Determines if the action is applied at once, held (TCC) or prepared (two-phase commit).
         build_request: The application's request function. A confirm or a compensation needs none.
         needs_compensation: True if the saga may have to compensate the action, so the participant must be able to.
-        timeout_seconds: The timeout of each attempt.
+        timeout_seconds: The timeout of each attempt. None selects the action's.
         hold_timeout_ms: How long a hold lasts before its participant asks for the outcome. 0 selects its default.
         function: For an external step, the application's function. `action` then belongs to the coordinator.
     """
@@ -95,7 +99,7 @@ class RemoteActivity:
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
     build_request: Callable[[SagaRun[Any]], Any] | None = None
     needs_compensation: bool = False
-    timeout_seconds: float = TIMEOUT_SECONDS
+    timeout_seconds: float | None = None
     hold_timeout_ms: int = 0
     function: Callable[..., Awaitable[Any]] | None = None
 
@@ -285,6 +289,11 @@ class Step:
         return isinstance(self.do, RemoteActivity) and self.do.function is not None
 
     @property
+    def is_log_only(self) -> bool:
+        """True if the step's action has no handler: it is the first step of a plan, or only a decision."""
+        return isinstance(self.do, LocalActivity) and self.do.handler is None
+
+    @property
     def declared_name(self) -> str:
         """The step's name without the key of its item, for failpoints, span names and other bounded sets."""
         return self.item_of or self.name
@@ -318,13 +327,15 @@ class SagaPlan:
         name: The name under which instances are stored.
         steps: The steps in execution order.
         version: Stored with each instance, which always runs on the version that it started with.
-        concurrency_max: The maximum number of instances that run at once in one process. The others wait before their
-            first step.
+        concurrency_max: The number of instances that one replica runs at once. See `dockyard.saga.scheduler`.
         outage_wait_seconds: How long after the start of a turn the saga waits for an unreachable participant
             before the pivot, beyond the step's retry limit. Use it only if the steps hold nothing that other
             sagas need.
         mode: Determines if the plan is a saga, TCC or two-phase commit.
         input_codec: Converts the input to and from its stored form.
+        queue_wait_seconds: How long after the start of a turn an attempt before the pivot is not counted if it only
+            waited in a participant's queue.
+        log_only_decision: The name of the step that only decides to commit, if there is one.
 
     Raises:
         InvalidSagaDefinitionError: If a name or a limit is invalid, or a compensation is missing. The message lists
@@ -334,10 +345,12 @@ class SagaPlan:
     name: str
     steps: tuple[Step, ...]
     version: int = 1
-    concurrency_max: int | None = None
+    concurrency_max: int = CONCURRENCY_MAX
     outage_wait_seconds: float = 0.0
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
     input_codec: Codec[Any] = NO_PAYLOAD
+    queue_wait_seconds: float = QUEUE_WAIT_SECONDS
+    log_only_decision: str = ""
     _groups: tuple[StepGroup, ...] = field(init=False, repr=False, compare=False)
     _by_name: Mapping[str, Step] = field(init=False, repr=False, compare=False)
 
@@ -384,7 +397,7 @@ def _find_structure_problems(saga: SagaPlan) -> list[str]:
     names = [step.name for step in saga.steps]
     keys = [_group_key(group[0]) for group in saga.groups()]
     problems = []
-    if saga.concurrency_max is not None and saga.concurrency_max < 1:
+    if saga.concurrency_max < 1:
         problems.append(f"concurrency_max must be at least 1, not {saga.concurrency_max}")
     if not 0 <= saga.outage_wait_seconds <= DURATION_SECONDS_MAX:
         problems.append(f"outage_wait_seconds must be 0 to {DURATION_SECONDS_MAX:g}, not {saga.outage_wait_seconds}")

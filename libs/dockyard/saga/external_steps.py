@@ -31,7 +31,7 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
     def __init__(
         self, get_context: Callable[[], ServiceContext], get_runtime: Callable[[], CoordinatorRuntime], step: Step
     ) -> None:
-        assert isinstance(step.do, RemoteActivity) and step.do.function is not None
+        assert isinstance(step.do, RemoteActivity) and step.do.function and step.do.timeout_seconds
         self._get_runtime = get_runtime
         self._step = step
         function = self._with_run(step.do.function)

@@ -71,7 +71,7 @@ class LocalStepRunner:
     async def execute(self, activity: Activity, attempt: ActivityAttempt) -> Any:
         """Run a local step, and return its result as built-in types."""
         assert isinstance(activity, LocalActivity) and attempt.run is not None
-        return await self._submit(_LocalWork(activity, attempt.run)) if activity.handler or activity.decision else None
+        return await self._submit(_LocalWork(activity, attempt.run)) if activity.handler else None
 
     async def commit(self, activity: Activity, attempt: ActivityAttempt, log_append: LogAppendRequest) -> None:
         """Run a local step, and append the log entries in the same transaction if it succeeds."""
@@ -131,7 +131,7 @@ async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
     # First, so that this transaction and an abort both lock the saga's row before any of the application's rows.
     lost_commits = await decisions.record(unit.connection, wanted)
     outcomes: dict[_LocalWork, Outcome] = {work: lost_commits.get(work.run.saga_id, NO_EFFECT) for work in group}
-    runnable = [work for work in group if work.activity.handler and work.run.saga_id not in lost_commits]
+    runnable = [work for work in group if work.run.saga_id not in lost_commits]
     load = group[0].activity.prefetch and partial(_load, unit)
     outcomes |= await run_once(unit, runnable, partial(_plan, unit), load)
     failed = {work for work, outcome in outcomes.items() if isinstance(outcome, Exception) or outcome.code}

@@ -5,7 +5,8 @@ See docs/coordination.md and docs/replicas.md.
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Protocol
+from enum import StrEnum
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 from opentelemetry.context import Context
@@ -19,6 +20,7 @@ from dockyard.saga.log_entries import (
     Parked,
     Resumed,
     Skipped,
+    Started,
     Suspended,
     TakenOver,
     UndoDecided,
@@ -46,8 +48,7 @@ class SagaInstance(msgspec.Struct, frozen=True):
         traceparent: The W3C trace context of the request that started the saga.
         started_at: When the saga was created.
         trace_context: The request's full context, with tracestate and baggage. It is not stored.
-        owner_token: The fencing token of the process that may write the saga's log (`dockyard.cluster`). With 0, any
-            process may take the saga over.
+        owner_token: The fencing token of the process that may write the saga's log (`dockyard.cluster`), or 0.
         sensitive: The top-level keys that are erased from the stored input when the saga ends. It is not loaded.
         steps_hash: Identifies the steps that the saga started with. See `dockyard.saga.versions`.
         woke_at: When the saga last woke up from a wait, if it has.
@@ -83,6 +84,7 @@ class StoredSaga(msgspec.Struct, frozen=True):
     """A saga instance as loaded from storage, with its status and its whole log, oldest entry first.
 
     `abort` is the abort in the saga's row, which the log may not show yet. `wake_at` is when a waiting saga wakes up.
+    A saga `is_urgent` if it has a hold or a prepared transaction, or must compensate.
     """
 
     instance: SagaInstance
@@ -90,6 +92,7 @@ class StoredSaga(msgspec.Struct, frozen=True):
     records: Sequence[LogRecord]
     abort: CancelRequested | None = None
     wake_at: datetime | None = None
+    is_urgent: bool = False
 
     @property
     def entries(self) -> list[AnyLogEntry]:
@@ -100,19 +103,28 @@ class StoredSaga(msgspec.Struct, frozen=True):
 class LogAppendRequest(msgspec.Struct, frozen=True):
     """A list of records to append to one saga's log, with the writer's fencing token.
 
-    The log rejects the append unless `owner_token` owns the saga. `TakenOver` and `WokeUp` transfer the ownership to
-    that token, and `Suspended` gives it up. Admin actions use token 0, which skips the check and leaves the saga
+    The log rejects the append unless `owner_token` owns the saga. `Started`, `TakenOver` and `WokeUp` claim the saga
+    for that token, and `Suspended` gives it up. Admin actions use token 0, which skips the check and leaves the saga
     without an owner.
+
+    Attributes:
+        saga_id: The id of the saga.
+        records: The records, which follow the last one in the log.
+        owner_token: The writer's fencing token.
+        decides_commit: True if the records include the decision to commit, which competes with an abort.
+        is_urgent: Stored with a claim or a new status, unless it is None. See `StoredSaga`.
     """
 
     saga_id: str
     records: Sequence[LogRecord]
     owner_token: int = 0
+    decides_commit: bool = False
+    is_urgent: bool | None = None
 
     @property
-    def is_takeover(self) -> bool:
-        """True if the records to append include an entry that makes the writer the saga's owner."""
-        return any(isinstance(record.entry, TakenOver | WokeUp) for record in self.records)
+    def is_claim(self) -> bool:
+        """True if the records begin with an entry that makes the writer the saga's owner."""
+        return isinstance(self.records[0].entry, Started | TakenOver | WokeUp)
 
     @property
     def wait_seconds(self) -> float | None:
@@ -149,23 +161,38 @@ def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
     return None
 
 
-class LogConflictError(Exception):
-    """Error raised when a saga log write loses to another writer.
+class Verdict(StrEnum):
+    """The result of one append.
 
-    Another process owns the sagas in `saga_ids`, or has written different entries with the same sequence numbers.
+    Attributes:
+        WRITTEN: The records are durable, from this write or from an identical earlier one.
+        CONFLICT: Another process owns the saga, or has used a sequence number. Nothing was written.
+        LOCKED: Another transaction has locked the saga's row. Nothing was written.
     """
 
-    def __init__(self, saga_ids: Collection[str]) -> None:
-        super().__init__(*saga_ids)
-        self.saga_ids = saga_ids
+    WRITTEN = "written"
+    CONFLICT = "conflict"
+    LOCKED = "locked"
 
 
-class LogBusyError(LockTimeoutError):
-    """Error raised when other transactions have locked the sagas in `saga_ids`. Nothing was written."""
+# The abort is the result of a decision to commit that came too late. Nothing was written then.
+AppendResult = Verdict | CancelRequested
 
-    def __init__(self, saga_ids: Collection[str]) -> None:
-        super().__init__("another transaction is changing the saga; retry")
-        self.saga_ids = saga_ids
+
+class LogConflictError(Exception):
+    """Error raised when a saga log write loses to another writer."""
+
+
+def row_locked_error() -> LockTimeoutError:
+    """Return the error for an append whose verdict is `LOCKED`."""
+    return LockTimeoutError("another transaction is changing the saga; retry")
+
+
+class Room(NamedTuple):
+    """The numbers of further ordinary and urgent sagas of one kind that a replica can run."""
+
+    ordinary: int
+    urgent: int
 
 
 class SagaLog(Protocol):
@@ -174,27 +201,21 @@ class SagaLog(Protocol):
     A successful write survives a crash. If two processes write to the same saga, one of them gets a conflict.
     """
 
-    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
-        """Append records to the logs of many sagas in one transaction, and return the ids that conflicted.
+    async def write(self, appends: Sequence[LogAppendRequest], /) -> Sequence[AppendResult]:
+        """Append records to the logs of different sagas atomically, and return the result of each append.
 
-        Writing the same records again changes nothing. A saga conflicts if another process owns it, or if its log has a
-        different entry with one of the sequence numbers. Its log is then unchanged, and the other sagas are still
-        written.
-
-        Raises:
-            LogBusyError: Instead of waiting for a saga that another transaction has locked.
+        One saga's result does not affect the others. Repeating a write whose outcome is in doubt changes nothing.
         """
         ...
 
-    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        """Return one page of the sagas that are running or compensating, as owner tokens by saga id.
+    async def find_runnable(
+        self, rooms: Mapping[str, Room], excluded_owners: Collection[int], excluded_ids: Collection[str]
+    ) -> Mapping[str, StoredSaga | None]:
+        """Load the sagas that are running, compensating or due to wake up, as many of each kind as there is room for.
 
-        The page is in id order and starts after the id `after`. Sagas owned by `excluded_owners` are omitted.
+        Those that were interrupted come first, and then those that have been due for longest. A saga that this process
+        cannot decode is None.
         """
-        ...
-
-    async def wake_due(self, limit: int) -> Sequence[str]:
-        """Set up to `limit` waiting sagas whose time has come to running, without an owner. Return their ids."""
         ...
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:

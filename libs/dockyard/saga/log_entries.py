@@ -22,12 +22,14 @@ class FaultKind(StrEnum):
 
     Attributes:
         UNAVAILABLE: The command had no effect, and can be retried.
+        QUEUED: The same, because the participant was too busy to begin it.
         NO_RESPONSE: The command may have taken effect. The participant is unreachable or still working on it.
         IN_DOUBT: The command may have taken effect. The participant is reachable but fails for this saga, so the
             attempt always counts towards the retry limit.
     """
 
     UNAVAILABLE = "unavailable"
+    QUEUED = "queued"
     NO_RESPONSE = "no-response"
     IN_DOUBT = "in-doubt"
 
@@ -45,7 +47,7 @@ class BaseLogEntry(msgspec.Struct, frozen=True, tag_field="type"):
 
 
 class Started(BaseLogEntry, frozen=True, tag="Started"):
-    """A saga log entry recording that the saga has started. It is the first entry of every log."""
+    """A saga log entry recording that the saga has started. It is durable before the first step."""
 
 
 class TakenOver(BaseLogEntry, frozen=True, tag="TakenOver"):
@@ -85,7 +87,7 @@ class ItemsDecided(BaseLogEntry, frozen=True, tag="ItemsDecided", omit_defaults=
     """A saga log entry recording the items of a `for_each` step. It is durable before the first one is sent.
 
     If the saga has sensitive fields, `requests` is erased when it ends. For an `undo` step, `keys` are the keys that it
-    has found in the saga `saga_id`. Another search finds them again, so that entry need not be durable.
+    has found in the saga `saga_id`.
     """
 
     step: str
@@ -137,8 +139,8 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     """A saga log entry recording that an attempt of a step's action failed and may be retried.
 
     `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`), or
-    waits for a participant's next release. The attempt then does not count towards the retry limit, unless `kind` is
-    `IN_DOUBT`.
+    waits for a participant's queue or next release. The attempt then does not count towards the retry limit, unless
+    `kind` is `IN_DOUBT`.
     """
 
     step: str

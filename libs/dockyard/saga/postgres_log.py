@@ -11,47 +11,51 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from dockyard.db.batch_sql import bigint_arrays, double_arrays, integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.batch_sql import (
+    bigint_arrays,
+    boolean_arrays,
+    double_arrays,
+    integer_arrays,
+    text_arrays,
+    timestamp_arrays,
+)
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.purge import PurgeSteps, purge_by_id_range
 from dockyard.errors import ConflictError
 from dockyard.runtime.clock import Clock
 from dockyard.saga.log import (
-    COMPENSATING,
-    RESUMED,
-    RUNNING,
-    WAITING,
+    AppendResult,
     LogAppendRequest,
-    LogBusyError,
     LogConflictError,
     LogRecord,
+    Room,
     SagaInstance,
     StoredSaga,
+    Verdict,
+    row_locked_error,
     status_after,
 )
-from dockyard.saga.log_entries import AnyLogEntry, CancelRequested, UndoDecided
+from dockyard.saga.log_entries import CANCEL_REQUESTED, AnyLogEntry, CancelRequested
 from dockyard.saga.run import transaction_id_of
 from dockyard.telemetry.logs import get_logger
 
-# Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
-INSERT_SAGAS = text(
-    """
-    INSERT INTO dockyard.sagas
-           (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token, sensitive, steps_hash)
-    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token,
-           string_to_array(sensitive, ','), steps_hash
-      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens, :sensitive,
-                  :steps_hashes)
-           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token, sensitive, steps_hash)
-    ON CONFLICT (saga_id) DO NOTHING
-    RETURNING saga_id
-    """
-).bindparams(
+# The parts of a statement that inserts new sagas, each without an owner and due now. See `saga_columns`.
+NEW_SAGA_PARAMETERS = (
     *text_arrays("saga_ids", "sagas", "inputs", "traceparents", "sensitive", "steps_hashes"),
     *integer_arrays("versions"),
     *timestamp_arrays("started_at"),
-    *bigint_arrays("owner_tokens"),
+)
+INSERT_NEW_SAGAS = """
+    INSERT INTO dockyard.sagas
+           (saga_id, saga, version, input, traceparent, started_at, updated_at, wake_at, sensitive, steps_hash)
+    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, now(),
+           string_to_array(sensitive, ','), steps_hash
+      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :sensitive, :steps_hashes)
+           AS new (saga_id, saga, version, input, traceparent, started_at, sensitive, steps_hash)
+"""
+INSERT_SAGAS = text(f"{INSERT_NEW_SAGAS} ON CONFLICT (saga_id) DO NOTHING RETURNING saga_id").bindparams(
+    *NEW_SAGA_PARAMETERS
 )
 
 SELECT_REUSED_ID = text(
@@ -62,93 +66,108 @@ SELECT_REUSED_ID = text(
     """
 ).bindparams(*text_arrays("saga_ids", "sagas", "inputs"))
 
-# Locks sagas, appends their entries, and updates the status and the owner of those in `changed_ids`. Returns the
-# previous owners for the fencing check, and the number of new entries: an existing entry is left unchanged.
-# It skips a locked saga, so that one lock delays no other saga's write. An ended saga sends no more commands, so its
-# sensitive fields are erased, and so are the requests of its items. A wake-up that came before a suspension is kept.
+# Appends the records of many sagas, and returns a verdict for each. It needs no transaction around it.
+#
+# `locked` skips a locked saga, and reads the newest version of the others. A log has no gaps, so an append can follow
+# if its first record gets its sequence number. The primary key decides that, whatever the snapshot is.
+#
+# A claim uses up the wake-up, unless the saga is aborted. A wake-up that came before a suspension is kept. An ended
+# saga sends no more commands, so its sensitive fields are erased, and so are the requests of its items.
 APPEND_RECORDS = text(
     """
-    WITH locked AS (
-        SELECT saga_id, owner_token FROM dockyard.sagas WHERE saga_id = ANY(:locked_ids) FOR NO KEY UPDATE SKIP LOCKED
-    ), inserted AS (
-        INSERT INTO dockyard.saga_log (saga_id, seq, at, entry)
+    WITH request AS (
+        SELECT * FROM unnest(:ids, :tokens, :first_seqs, :is_claim, :decides, :is_urgent, :statuses, :outcomes,
+                             :reasons, :changed_at, :wait_seconds) WITH ORDINALITY
+            AS request (saga_id, token, first_seq, is_claim, decides, is_urgent, status, outcome,
+                        reason, at, wait_seconds, position)
+    ), record AS (
         SELECT saga_id, seq, at, entry::jsonb
-          FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
-         WHERE saga_id IN (SELECT saga_id FROM locked)
-        ON CONFLICT DO NOTHING
-        RETURNING seq
+          FROM unnest(:record_ids, :seqs, :times, :entries) AS record (saga_id, seq, at, entry)
+    ), locked AS (
+        SELECT saga_id, owner_token, decision, abort_code, abort_message FROM dockyard.sagas
+         WHERE saga_id = ANY(:ids) FOR NO KEY UPDATE SKIP LOCKED
+    ), accepted AS (
+        INSERT INTO dockyard.saga_log (saga_id, seq, at, entry)
+        SELECT saga_id, seq, record.at, entry FROM request JOIN locked USING (saga_id) JOIN record USING (saga_id)
+         WHERE seq = first_seq AND (is_claim OR token IN (0, owner_token)) AND NOT (decides AND decision = 'abort')
+        ON CONFLICT DO NOTHING RETURNING saga_id, seq
+    ), further_records AS (
+        INSERT INTO dockyard.saga_log (saga_id, seq, at, entry)
+        SELECT saga_id, record.seq, at, entry FROM accepted JOIN record USING (saga_id) WHERE record.seq > accepted.seq
     ), updated AS (
-        UPDATE dockyard.sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
-                         parked_reason = new.parked_reason, owner_token = new.owner_token,
-                         updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
-                         input = CASE new.status WHEN 'ended' THEN input - sensitive ELSE input END,
-                         wake_at = least(wake_at, now() + make_interval(secs => new.wait_seconds))
-          FROM unnest(:changed_ids, :statuses, :outcomes, :reasons, :changed_at, :owner_tokens, :wait_seconds)
-               AS new (saga_id, status, outcome, parked_reason, at, owner_token, wait_seconds)
-         WHERE sagas.saga_id = new.saga_id AND new.saga_id IN (SELECT saga_id FROM locked)
-        RETURNING sagas.saga_id, new.status = 'ended' AND sensitive <> '{}' AS erases
+        UPDATE dockyard.sagas
+           SET status = CASE request.status WHEN 'resumed' THEN coalesce(
+                                (SELECT 'compensating' FROM dockyard.saga_log
+                                  WHERE saga_id = sagas.saga_id AND entry->>'type' = 'UndoDecided'), 'running')
+                            ELSE coalesce(request.status, replace(sagas.status, 'waiting', 'running')) END,
+               outcome = request.outcome, parked_reason = reason,
+               owner_token = CASE request.status WHEN 'waiting' THEN 0 ELSE token END,
+               decision = CASE WHEN decides THEN 'commit' ELSE decision END,
+               is_urgent = coalesce(request.is_urgent, sagas.is_urgent) OR decision = 'abort',
+               updated_at = CASE WHEN request.status IS NULL AND sagas.status <> 'waiting'
+                                 THEN updated_at ELSE at END,
+               woke_at = CASE sagas.status WHEN 'waiting' THEN now() ELSE woke_at END,
+               wake_at = least(CASE WHEN decision = 'abort' OR NOT is_claim THEN wake_at END,
+                               now() + make_interval(secs => wait_seconds)),
+               input = CASE request.status WHEN 'ended' THEN input - sensitive ELSE input END
+          FROM request JOIN accepted USING (saga_id)
+         WHERE sagas.saga_id = ANY(:ids) AND sagas.saga_id = request.saga_id
+           AND (request.status IS NOT NULL OR is_claim OR decides)
+        RETURNING sagas.saga_id, request.status = 'ended' AND sensitive <> '{}' AS erases
     ), erased AS (
         UPDATE dockyard.saga_log SET entry = entry - 'requests'
          WHERE saga_id = ANY(ARRAY(SELECT saga_id FROM updated WHERE erases)) AND entry->>'type' = 'ItemsDecided'
     )
-    SELECT saga_id, owner_token, (SELECT count(*) FROM inserted) AS inserted_count FROM locked
+    SELECT CASE WHEN accepted.saga_id IS NOT NULL THEN 'written'
+                WHEN locked.saga_id IS NULL
+                    THEN coalesce((SELECT 'locked' FROM dockyard.sagas WHERE saga_id = request.saga_id), 'conflict')
+                WHEN decides AND decision = 'abort' THEN 'aborted'
+                WHEN owner_token = CASE status WHEN 'waiting' THEN 0 ELSE token END AND NOT EXISTS (
+                        SELECT * FROM record WHERE saga_id = request.saga_id
+                        EXCEPT SELECT saga_id, seq, at, entry FROM dockyard.saga_log WHERE saga_id = request.saga_id)
+                    THEN 'written'
+                ELSE 'conflict' END AS verdict, abort_code, abort_message
+      FROM request LEFT JOIN locked USING (saga_id) LEFT JOIN accepted USING (saga_id) ORDER BY position
     """
 ).bindparams(
-    *text_arrays("locked_ids", "saga_ids", "entries", "changed_ids", "statuses", "outcomes", "reasons"),
-    *integer_arrays("seqs"),
+    *text_arrays("ids", "statuses", "outcomes", "reasons", "record_ids", "entries"),
+    *boolean_arrays("is_claim", "decides", "is_urgent"),
+    *integer_arrays("first_seqs", "seqs"),
     *timestamp_arrays("times", "changed_at"),
     *double_arrays("wait_seconds"),
-    *bigint_arrays("owner_tokens"),
-)
-SELECT_EXISTING = text("SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids)").bindparams(
-    *text_arrays("saga_ids")
+    *bigint_arrays("tokens"),
 )
 
-# Returns the sagas whose log already has a different entry with one of these sequence numbers.
-SELECT_CONFLICTS = text(
-    """
-    SELECT DISTINCT saga_id
-      FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
-      JOIN dockyard.saga_log AS existing USING (saga_id, seq)
-     WHERE existing.entry <> new.entry::jsonb OR existing.at <> new.at
-    """
-).bindparams(*text_arrays("saga_ids", "entries"), *integer_arrays("seqs"), *timestamp_arrays("times"))
-
-IS_COMPENSATING = text(
-    "SELECT EXISTS (SELECT FROM dockyard.saga_log WHERE saga_id = :saga_id AND entry->>'type' = 'UndoDecided')"
-)
-
-# Uses the partial index `sagas_unfinished`.
-SELECT_UNFINISHED = text(
-    """
-    SELECT saga_id, owner_token FROM dockyard.sagas
-     WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:excluded_owners)
-       AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
-     ORDER BY saga_id LIMIT :limit
-    """
-).bindparams(*bigint_arrays("excluded_owners"), *text_arrays("runnable_keys"))
-WAKE_DUE = text(
-    """
-    UPDATE dockyard.sagas SET status = 'running', wake_at = NULL, woke_at = now(), updated_at = now()
-     WHERE saga_id = ANY(ARRAY(
-            SELECT saga_id FROM dockyard.sagas
-             WHERE status = 'waiting' AND wake_at <= now()
-               AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
-             ORDER BY wake_at LIMIT :limit FOR NO KEY UPDATE SKIP LOCKED))
-    RETURNING saga_id
-    """
-).bindparams(*text_arrays("runnable_keys"))
 # One statement, so that the row and the log are from one snapshot. With an older row, a replica could run a saga that
 # has been suspended since, and miss its abort or its next wake-up.
-SELECT_BY_ID = text(
-    """
+SELECT_STORED = """
     SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token, steps_hash, woke_at,
-           wake_at, abort_code, abort_message,
+           wake_at, is_urgent, abort_code, abort_message,
            ARRAY(SELECT (seq, at, entry::text) FROM dockyard.saga_log
                   WHERE saga_id = sagas.saga_id ORDER BY seq) AS records
-      FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
-    """
-).bindparams(*text_arrays("saga_ids"))
+      FROM dockyard.sagas
+"""
+SELECT_BY_ID = text(f"{SELECT_STORED} WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id").bindparams(
+    *text_arrays("saga_ids")
+)
+# Reads the head of two queues for each kind, in the index `sagas_runnable`. A saga that has been claimed has no
+# `wake_at`, so it is first if its owner fails.
+SELECT_RUNNABLE = text(
+    f"""
+    SELECT found.* FROM unnest(:kinds, :is_urgent, :limits) AS wanted (kind, urgency, room), LATERAL (
+        {SELECT_STORED}
+         WHERE status IN ('running', 'compensating', 'waiting') AND saga = kind COLLATE "C" AND is_urgent = urgency
+           AND coalesce(wake_at, '-infinity') <= now()
+           AND owner_token <> ALL(:excluded_owners) AND saga_id NOT IN (SELECT unnest(:excluded_ids))
+           AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
+         ORDER BY coalesce(wake_at, '-infinity') LIMIT room) AS found
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(
+    *text_arrays("kinds", "excluded_ids", "runnable_keys"),
+    *boolean_arrays("is_urgent"),
+    *integer_arrays("limits"),
+    *bigint_arrays("excluded_owners"),
+)
 # Deletes one batch of ended sagas, oldest first, with their log entries, their waits and the idempotency records of
 # their local steps. Returns the count and the last id.
 PURGE_ENDED_SAGAS = text(
@@ -178,25 +197,27 @@ _decode_entry = msgspec.json.Decoder(AnyLogEntry).decode
 log = get_logger(__name__)
 
 
-async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> list[SagaInstance]:
-    """Insert sagas in the caller's transaction, and return those whose ids were not in use.
-
-    Pass them to `SagaExecutor.start` after the transaction has committed.
-
-    Raises:
-        ConflictError: If an id is in use by another saga, or by one with another input. The caller must roll back.
-    """
-    columns = {
+def saga_columns(instances: Sequence[SagaInstance]) -> dict[str, list[Any]]:
+    """Return the values of `NEW_SAGA_PARAMETERS`."""
+    return {
         "saga_ids": [instance.saga_id for instance in instances],
         "sagas": [instance.saga for instance in instances],
         "versions": [instance.version for instance in instances],
         "inputs": [msgspec.json.encode(instance.input).decode() for instance in instances],
         "traceparents": [instance.traceparent for instance in instances],
         "started_at": [instance.started_at for instance in instances],
-        "owner_tokens": [instance.owner_token for instance in instances],
         "sensitive": [",".join(instance.sensitive) for instance in instances],
         "steps_hashes": [instance.steps_hash for instance in instances],
     }
+
+
+async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> list[SagaInstance]:
+    """Insert sagas in the caller's transaction, and return those whose ids were not in use.
+
+    Raises:
+        ConflictError: If an id is in use by another saga, or by one with another input. The caller must roll back.
+    """
+    columns = saga_columns(instances)
     inserted = (await connection.execute(INSERT_SAGAS, columns)).column()
     if len(inserted) < len(instances):
         compared = {name: columns[name] for name in ("saga_ids", "sagas", "inputs")}
@@ -212,85 +233,44 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
 async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
     """Append records to saga logs and update each saga's status and owner, in the caller's transaction.
 
-    When a saga ends, its sensitive fields are removed from its stored input.
-
     Raises:
         LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.
-        LogBusyError: If another transaction has locked a saga. The caller must roll back.
+        LockTimeoutError: If another transaction has locked a saga. The caller must roll back.
     """
-    records, statuses = _record_columns(appends), await _status_columns(connection, appends)
-    saga_ids = [log_append.saga_id for log_append in appends]
-    rows = await connection.execute(APPEND_RECORDS, {"locked_ids": saga_ids, **records, **statuses})
-    await _require_ownership(connection, appends, {row.saga_id: row.owner_token for row in rows})
-    if rows and rows[0].inserted_count < len(records["seqs"]):
-        # Rare: this is a retry after an in-doubt commit, or another replica has written to the log.
-        conflicts = (await connection.execute(SELECT_CONFLICTS, records)).column()
-        if conflicts:
-            raise LogConflictError(conflicts)
+    rows = await connection.execute(APPEND_RECORDS, _append_columns(appends))
+    for log_append, row in zip(appends, rows, strict=True):
+        if row.verdict != Verdict.WRITTEN:
+            raise row_locked_error() if row.verdict == Verdict.LOCKED else LogConflictError(log_append.saga_id)
 
 
-async def _require_ownership(
-    connection: Connection, appends: Sequence[LogAppendRequest], owners: Mapping[str, int]
-) -> None:
-    """Check that the writer has locked the sagas and owned them. Takeovers and operators' writes need no ownership."""
-    saga_ids = [log_append.saga_id for log_append in appends]
-    if (skipped := [saga_id for saga_id in saga_ids if saga_id not in owners]) and (
-        busy := (await connection.execute(SELECT_EXISTING, {"saga_ids": skipped})).column()
-    ):
-        raise LogBusyError(busy)
-    fenced_off = [
-        log_append.saga_id
-        for log_append in appends
-        if log_append.owner_token not in {0, owners.get(log_append.saga_id)} and not log_append.is_takeover
-    ]
-    if skipped or fenced_off:
-        raise LogConflictError({*skipped, *fenced_off})
-
-
-def _record_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
-    records = [(log_append.saga_id, record) for log_append in appends for record in log_append.records]
+def _append_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
+    changes = [status_after(request.records) or (None, "", "") for request in appends]
+    records = [record for request in appends for record in request.records]
     return {
-        "saga_ids": [saga_id for saga_id, _ in records],
-        "seqs": [record.seq for _, record in records],
-        "times": [record.at for _, record in records],
-        "entries": [msgspec.json.encode(record.entry).decode() for _, record in records],
+        "ids": [request.saga_id for request in appends],
+        "tokens": [request.owner_token for request in appends],
+        "first_seqs": [request.records[0].seq for request in appends],
+        "is_claim": [request.is_claim for request in appends],
+        "decides": [request.decides_commit for request in appends],
+        "is_urgent": [request.is_urgent for request in appends],
+        "statuses": [status for status, _, _ in changes],
+        "outcomes": [outcome for _, outcome, _ in changes],
+        "reasons": [reason for _, _, reason in changes],
+        "changed_at": [request.records[-1].at for request in appends],
+        "wait_seconds": [request.wait_seconds for request in appends],
+        "record_ids": [request.saga_id for request in appends for _ in request.records],
+        "seqs": [record.seq for record in records],
+        "times": [record.at for record in records],
+        "entries": [msgspec.json.encode(record.entry).decode() for record in records],
     }
-
-
-async def _status_columns(connection: Connection, appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
-    """Return the parameters of `APPEND_RECORDS` for the sagas whose status or owner changes."""
-    changed = [
-        (log_append, *(status or (None, "", "")))
-        for log_append in appends
-        if (status := status_after(log_append.records)) is not None or log_append.is_takeover
-    ]
-    return {
-        "changed_ids": [log_append.saga_id for log_append, *_ in changed],
-        "statuses": [
-            await _load_status_before_parking(connection, log_append) if status == RESUMED else status
-            for log_append, status, _, _ in changed
-        ],
-        "outcomes": [outcome for _, _, outcome, _ in changed],
-        "reasons": [reason for _, _, _, reason in changed],
-        "changed_at": [log_append.records[-1].at for log_append, *_ in changed],
-        "owner_tokens": [0 if status == WAITING else log_append.owner_token for log_append, status, _, _ in changed],
-        "wait_seconds": [log_append.wait_seconds for log_append, *_ in changed],
-    }
-
-
-async def _load_status_before_parking(connection: Connection, log_append: LogAppendRequest) -> str:
-    has_decided = any(isinstance(record.entry, UndoDecided) for record in log_append.records)
-    is_compensating = has_decided or await connection.scalar(IS_COMPENSATING, {"saga_id": log_append.saga_id})
-    return COMPENSATING if is_compensating else RUNNING
 
 
 class PostgresSagaLog:
-    """A saga log stored in PostgreSQL, in the tables `sagas` and `saga_log`.
+    """A saga log stored in PostgreSQL, in the tables `sagas` and `saga_log`. `SagaLog` documents its methods.
 
     Args:
         database: The coordinator's database.
-        runnable_keys: Limits `list_unfinished` and `wake_due` to the sagas that this replica can run, so that it does
-            not load the others in every sweep. See `DeclaredSagas.runnable_keys`.
+        runnable_keys: Limits `find_runnable` to the sagas that this replica can run. See `DeclaredSagas.runnable_keys`.
     """
 
     def __init__(self, database: Database, runnable_keys: Sequence[str] | None = None) -> None:
@@ -298,34 +278,29 @@ class PostgresSagaLog:
         self._runnable_keys = runnable_keys
         self._unreadable: set[tuple[str, int]] = set()
 
-    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
-        """Append records to many saga logs in one transaction, and return the ids of the sagas that conflicted."""
-        rejected: set[str] = set()
-        while remaining := [log_append for log_append in appends if log_append.saga_id not in rejected]:
-            try:
-                async with self._database.transaction() as connection:
-                    await append_records(connection, remaining)
-                break
-            except LogConflictError as conflict:
-                rejected.update(conflict.saga_ids)
-        return rejected
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Sequence[AppendResult]:
+        """Append records to many saga logs with one statement."""
+        rows = await self._database.execute_write(APPEND_RECORDS, _append_columns(appends))
+        return [
+            CancelRequested(message, code or CANCEL_REQUESTED) if verdict == "aborted" else Verdict(verdict)
+            for verdict, code, message in rows
+        ]
 
-    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        """Return one page of the sagas that are running or compensating, as owner tokens by saga id."""
+    async def find_runnable(
+        self, rooms: Mapping[str, Room], excluded_owners: Collection[int], excluded_ids: Collection[str]
+    ) -> Mapping[str, StoredSaga | None]:
+        """Load the sagas that a replica may claim, as many of each kind as there is room for."""
+        params = {
+            "kinds": [*rooms, *rooms],
+            "is_urgent": [True] * len(rooms) + [False] * len(rooms),
+            "limits": [room.urgent for room in rooms.values()] + [room.ordinary for room in rooms.values()],
+            "excluded_owners": list(excluded_owners),
+            "excluded_ids": list(excluded_ids),
+            "runnable_keys": self._runnable_keys,
+        }
         async with self._database.read() as connection:
-            params = {
-                "after": after,
-                "limit": limit,
-                "excluded_owners": list(excluded_owners),
-                "runnable_keys": self._runnable_keys,
-            }
-            return dict(map(tuple, await connection.execute(SELECT_UNFINISHED, params)))
-
-    async def wake_due(self, limit: int) -> Sequence[str]:
-        """Set up to `limit` waiting sagas whose time has come to running, and return their ids."""
-        # One statement needs no transaction. If its response is lost, a sweep finds the sagas.
-        async with self._database.read() as connection:
-            return (await connection.execute(WAKE_DUE, {"limit": limit, "runnable_keys": self._runnable_keys})).column()
+            rows = await connection.execute(SELECT_RUNNABLE, params)
+        return {row.saga_id: self._decode_saga(row) for row in rows}
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         """Load sagas with their whole logs, omitting those that do not exist or cannot be decoded."""
@@ -341,7 +316,7 @@ class PostgresSagaLog:
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in row.records]
             abort = CancelRequested(row.abort_message, row.abort_code) if row.abort_code else None
-            return StoredSaga(_decode_instance(row), row.status, decoded, abort, row.wake_at)
+            return StoredSaga(_decode_instance(row), row.status, decoded, abort, row.wake_at, row.is_urgent)
         except msgspec.MsgspecError:  # A newer release may have written an entry type that this one does not know.
             if (row.saga, row.version) not in self._unreadable:
                 self._unreadable.add((row.saga, row.version))

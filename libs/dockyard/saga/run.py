@@ -132,7 +132,7 @@ class SagaRun(StepResults, Generic[InputT]):
 
     Attributes:
         id: The transaction id, which the participants get as `tx.id`.
-        saga_id: The id that was passed to `Coordinator.start`: the transaction id and an optional suffix.
+        saga_id: The saga's id: the transaction id and an optional suffix.
     """
 
     def __init__(
@@ -172,6 +172,7 @@ class SagaStatus(StepResults):
     """The state of a saga at one moment. `status[step]` is the typed result of a completed step.
 
     Attributes:
+        saga_id: The id of the saga.
         state: `running`, `waiting`, `compensating` or `parked` (it needs an operator) while the saga is unfinished.
             Then `completed`, `compensated` or `forced` (closed by an operator).
         failure: The reason why the saga compensates or has compensated, or None.
@@ -180,6 +181,7 @@ class SagaStatus(StepResults):
 
     def __init__(
         self,
+        saga_id: str,
         state: str,
         failure: Failure | None,
         results: Mapping[str, Any],
@@ -187,6 +189,7 @@ class SagaStatus(StepResults):
         pending: Sequence[PendingStep] = (),
     ) -> None:
         super().__init__(results, mode)
+        self.saga_id = saga_id
         self.state = state
         self.failure = failure
         self.pending = pending

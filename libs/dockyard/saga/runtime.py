@@ -1,9 +1,10 @@
-"""The running coordinator: its executor and participants, and starting, signalling, aborting and awaiting sagas."""
+"""The running coordinator: its scheduler and participants, and starting, signalling, aborting and awaiting sagas."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -21,12 +22,14 @@ from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, InvalidRequestEr
 from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.participant.action import Action
+from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
 from dockyard.personal_data import marked_keys
 from dockyard.saga import decisions, waits
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Decision
-from dockyard.saga.executor import SagaExecutor
+from dockyard.saga.direct_start import DirectStarter
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import IdempotentStepRunner, LocalStepRunner
 from dockyard.saga.log import (
@@ -44,12 +47,15 @@ from dockyard.saga.log_entries import Resumed
 from dockyard.saga.postgres_log import PostgresSagaLog, append_records, insert_sagas, saga_purge
 from dockyard.saga.remote_participant import open_participant
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
+from dockyard.saga.scheduler import SagaScheduler
 from dockyard.saga.state_machine import COMPENSATED, SagaState, fold
+from dockyard.saga.step_invoker import SagaParticipant, StepInvoker
 from dockyard.saga.timeline import describe_state
 from dockyard.saga.undo import StepFinder
 from dockyard.saga.versions import DeclaredSagas
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import current_traceparent
 from dockyard.transaction import Transaction
 
 # The lag is the longest time since an unfinished saga changed its status.
@@ -67,16 +73,20 @@ WAITING_SAGA_BACKLOG = text(
       FROM dockyard.sagas WHERE status = 'waiting'
     """
 )
-# A few slow sagas are normal. This lag is the age of the oldest one after 50 of them, so it shows a general stall.
-# Sagas that wait for another release are left out, or they would cause backpressure after a rollback. The time
-# of a suspension does not count.
+# A few slow sagas of a kind are normal. This lag is the age of the oldest one after 50 of them, so it shows a general
+# stall. It includes the wait for a turn, but not the time of a suspension. Sagas that wait for another release are left
+# out, or they would cause backpressure after a rollback.
 STALLED_SAGA_BACKLOG = text(
     """
-    SELECT 'stalled sagas', coalesce(max(extract(epoch FROM now() - active_since)), 0)::float8, count(*), 0
-      FROM (SELECT coalesce(woke_at, started_at) AS active_since FROM dockyard.sagas
-             WHERE status IN ('running', 'compensating')
+    SELECT 'stalled sagas ' || kind, coalesce(max(extract(epoch FROM now() - since)), 0)::float8, count(since), 0
+      FROM unnest(CAST(:kinds AS text[])) AS kind LEFT JOIN LATERAL (
+            SELECT CASE status WHEN 'waiting' THEN wake_at ELSE coalesce(woke_at, started_at) END AS since
+              FROM dockyard.sagas
+             WHERE status IN ('running', 'compensating', 'waiting') AND saga = kind COLLATE "C"
+               AND is_urgent = ANY('{true, false}') AND coalesce(wake_at, '-infinity') <= now()
                AND concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys)
-             ORDER BY active_since OFFSET 50) AS slow
+             ORDER BY since OFFSET 50) AS slow ON true
+     GROUP BY kind
     """
 )
 # Short, because a service may apply backpressure when sagas stall.
@@ -146,6 +156,7 @@ class CoordinatorRuntime:
         self.context = context
         self.declared = declared
         sagas = declared.sagas
+        self._kinds = sorted({name for name, _ in sagas})
         self.log = PostgresSagaLog(context.reserved_database, declared.runnable_keys)
         self._cohorts: set[CohortScheduler] = set()
         settings = context.settings
@@ -158,53 +169,57 @@ class CoordinatorRuntime:
             context,
             "sagas",
             self._load_changes,
-            tracked=lambda: self.executor.cancellable_saga_ids,
+            tracked=lambda: [saga_id for saga_id, driver in self.scheduler.drivers.items() if driver.is_cancellable],
             on_remote_change=self._on_remote_change,
         )
-        self.executor: SagaExecutor = SagaExecutor(
+        own_participants: dict[str, SagaParticipant] = {
+            LOCAL: local_steps,
+            EXTERNAL: IdempotentStepRunner(settings),
+            WAIT: waits.WaitRunner(context.database),
+            FINDER: StepFinder(context.database, self.load),
+        }
+        self.scheduler: SagaScheduler = SagaScheduler(
             [saga.plan for saga in sagas.values()],
-            {
-                LOCAL: local_steps,
-                EXTERNAL: IdempotentStepRunner(settings),
-                WAIT: waits.WaitRunner(context.database),
-                FINDER: StepFinder(context.database, self.load),
-                **self.participants,
-            },
+            StepInvoker(
+                {**own_participants, **self.participants},
+                context.clock,
+                settings.breakpoint_seconds,
+                self._action_timeout,
+            ),
             self.log,
             context.membership,
             context.clock,
             in_flight_max=settings.sagas_in_flight_max,
             on_stop=self._on_stop,
-            is_awaited=self._watcher.is_awaited,
-            can_take_over=self._can_take_over,
+            can_run=self._can_run,
             committer=local_steps,
-            breakpoint_seconds=settings.breakpoint_seconds,
         )
+        self._starter = DirectStarter(context, self._kinds)
         self._add_tasks()
 
     def _add_tasks(self) -> None:
         context = self.context
         database, clock, settings = context.database, context.clock, context.settings
         purge = saga_purge(database, settings.transaction_history_retention_days, clock)
-        runnable = {"runnable_keys": self.declared.runnable_keys}
+        runnable = {"kinds": self._kinds, "runnable_keys": self.declared.runnable_keys}
         stall_monitor = BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS, runnable)
-        context.add_task(self._run_executor)
+        context.add_task(self._run_scheduler)
         context.add_task(self.isolation.run)
         context.add_task(BacklogMonitor(database, [SAGA_BACKLOG, WAITING_SAGA_BACKLOG], clock).run)
         context.add_task(stall_monitor.run)
         context.add_task(self._report_stranded_sagas)
         context.add_task(self._resume_periodically)
         context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
-        context.on_drain(self.executor.drain)
+        context.on_drain(self.scheduler.drain)
         for participant in self.participants.values():
             context.on_drain(participant.drain)
 
-    async def _run_executor(self) -> None:
+    async def _run_scheduler(self) -> None:
         """Run sagas, except while this replica is isolated. It then gives up its lease, and the others take over."""
         while True:
             await self.isolation.may_work.wait()
             async with asyncio.TaskGroup() as group:
-                running = group.create_task(self.executor.run())
+                running = group.create_task(self.scheduler.run())
                 await self.isolation.isolated.wait()
                 running.cancel()
             await self.context.membership.leave()
@@ -230,23 +245,49 @@ class CoordinatorRuntime:
         async with self.context.database.read() as connection:
             return int(await connection.scalar(COUNT_STRANDED, params))
 
+    def _action_timeout(self, action: Action[Any, Any]) -> float | None:
+        if action.participant != self.context.name:
+            return action.timeout_seconds
+        return self.context.get(ParticipantRuntime).find_timeout(action.name)
+
     def start(self, tx: Transaction, saga: CompiledSaga, saga_id: str, saga_input: Any) -> None:
-        """Store a new saga when `tx` is flushed, and run it on this replica after the commit."""
+        """Store a new saga when `tx` is flushed, and offer it to this replica after the commit."""
+        tx.unit.defer(self._insert, self._new_instance(saga, saga_id, saga_input, tx.traceparent, tx.now))
+
+    async def run(
+        self, saga: CompiledSaga, saga_id: str, saga_input: Any, key: str | None, fingerprint: object, seconds: float
+    ) -> SagaStatus:
+        """Store a new saga unless its key has started one, and wait for it. See `Coordinator.run`."""
+        instance = self._new_instance(saga, saga_id, saga_input, current_traceparent(), self.context.clock.now())
+        content = saga_input if fingerprint is None else fingerprint
+        started_id = await self._starter.start(instance, key, content, saga.declaration.input_codec.type)
+        if started_id == saga_id:
+            self._run_new([instance], None)
+            if seconds <= 0:
+                return self._to_status(instance, SagaState())
+        try:
+            return await self.wait(started_id, seconds)
+        except UnavailableError as error:  # That class would tell the caller that no saga has started.
+            raise InDoubtError(f"{started_id} has started, but {error.message}", code=error.code) from error
+
+    def _new_instance(
+        self, saga: CompiledSaga, saga_id: str, saga_input: Any, traceparent: str, now: datetime
+    ) -> SagaInstance:
         self.isolation.check()
-        instance = SagaInstance(
+        plan, codec = saga.plan, saga.declaration.input_codec
+        stored_input = codec.to_json(saga_input)
+        _check_storable(stored_input, f"the input of saga {plan.name}")
+        return SagaInstance(
             saga_id,
-            saga.plan.name,
-            saga.plan.version,
-            saga.declaration.input_codec.to_json(saga_input),
-            tx.traceparent,
-            tx.now,
+            plan.name,
+            plan.version,
+            stored_input,
+            traceparent,
+            now,
             get_current(),
-            self.context.membership.token,
-            (*saga.declaration.sensitive, *marked_keys(saga.declaration.input_codec.type)),
-            self.declared.hashes[saga.plan.name, saga.plan.version],
+            sensitive=(*saga.declaration.sensitive, *marked_keys(codec.type)),
+            steps_hash=self.declared.hashes[plan.name, plan.version],
         )
-        _check_storable(instance.input, f"the input of saga {instance.saga}")
-        tx.unit.defer(self._insert, instance)
 
     async def _insert(self, unit: UnitOfWork, instances: list[SagaInstance]) -> None:
         new = await insert_sagas(unit.connection, instances)
@@ -258,15 +299,15 @@ class CoordinatorRuntime:
             cohorts.record_started(instance.saga_id for instance in instances)
         for instance in instances:
             self._watcher.mark_local(instance.saga_id)
-        self.executor.start(instances)
+        self.scheduler.offer(instances)
 
-    def _can_take_over(self, stored: StoredSaga) -> bool:
+    def _can_run(self, stored: StoredSaga) -> bool:
         instance, records = stored.instance, stored.records
         key = (instance.saga, instance.version)
         if (saga := self.find_definition(instance)) is None:
             return False
         last_entry_at = records[-1].at if records else instance.started_at
-        idle_time = self.context.clock.now() - max(last_entry_at, instance.woke_at or last_entry_at)
+        idle_time = self.context.clock.now() - max(last_entry_at, stored.wake_at or last_entry_at)
         if idle_time.total_seconds() >= ROLLOUT_WAIT_SECONDS:
             return True
         try:
@@ -318,7 +359,8 @@ class CoordinatorRuntime:
 
     async def wake(self, tx: Transaction, saga_ids: Sequence[str]) -> None:
         """Make sagas repeat their pending steps once `tx` has committed."""
-        tx.after_commit(partial(self.executor.resume_soon, await waits.wake(tx.connection, saga_ids)))
+        await waits.wake(tx.connection, saga_ids)
+        tx.after_commit(self.scheduler.poll_soon)
 
     async def wake_or_resume(self, tx: Transaction, saga_ids: Sequence[str]) -> None:
         """Wake sagas whose participant has the result of an outside call, and resume those that are parked (ADR 77).
@@ -342,13 +384,15 @@ class CoordinatorRuntime:
                     ]
                     if appends:
                         await append_records(connection, appends)
-                self.executor.resume_soon([append.saga_id for append in appends])
+                if appends:
+                    self.scheduler.poll_soon()
 
     def _announce_abort(self, saga_id: str, failure: Failure) -> None:
         """Make the saga compensate now. If this hint is lost, the saga compensates when its pivot is rejected."""
-        if saga_id in self.executor.saga_ids:
-            self.executor.request_cancel(saga_id, failure.message, failure.code)
+        if saga_id in self.scheduler.drivers:
+            self.scheduler.request_cancel(saga_id, failure.message, failure.code)
         else:
+            self.scheduler.poll_soon()
             self._watcher.notify(saga_id)
 
     def announce_close(self, saga_id: str) -> None:
@@ -359,7 +403,7 @@ class CoordinatorRuntime:
         """Return a saga's status as soon as it has ended, waits or is parked, and at the latest after the timeout."""
         deadline = asyncio.get_running_loop().time() + timeout_seconds
         with self._watcher.subscribe(saga_id) as subscription, suppress(TimeoutError):
-            status = None if saga_id in self.executor.saga_ids else await self._load_status(saga_id)
+            status = None if saga_id in self.scheduler.drivers else await self._load_status(saga_id)
             # A saga that has stopped may be running again, because a signal arrived while it was being suspended.
             while status is None or status.state in {"running", "compensating"}:
                 async with asyncio.timeout_at(deadline):
@@ -401,7 +445,8 @@ class CoordinatorRuntime:
         mode = next((saga.mode for saga in self.declared.sagas.values() if saga.plan.name == instance.saga), None)
         if mode is None:
             raise other_steps_error(instance.saga, instance.version)
-        return SagaStatus(state.outcome or describe_state(state), state.failure, state.results, mode, state.pending)
+        name = state.outcome or describe_state(state)
+        return SagaStatus(instance.saga_id, name, state.failure, state.results, mode, state.pending)
 
     def _on_stop(self, instance: SagaInstance, state: SagaState) -> None:
         for cohorts in self._cohorts:
@@ -419,7 +464,7 @@ class CoordinatorRuntime:
 
     def _on_remote_change(self, saga_id: str, change: _Change) -> None:
         if change.abort is not None:
-            self.executor.request_cancel(saga_id, change.abort.message, change.abort.code)
+            self.scheduler.request_cancel(saga_id, change.abort.message, change.abort.code)
 
 
 def _check_storable(value: Any, name: str) -> None:

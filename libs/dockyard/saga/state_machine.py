@@ -16,10 +16,10 @@ It does no I/O and keeps no other state, so recovery after a crash uses the same
     parked        -> (as before)    an operator resumes the saga or skips a step
     parked        -> ended          an operator closes the saga (outcome: forced)
 
-The log may lag: commands and responses since the last durable entry are lost if the process crashes. Two entries make
-this safe. `TakenOver` marks where a saga continues from a log that may lag, and compensating from there covers every
-step that could have been sent. `PivotDecided` is durable before the pivot is sent. Without it the pivot was never sent.
-With it the saga does not compensate while the pivot's outcome is unknown.
+Every entry is durable before the next step begins, so a crash loses only the outcomes of the steps in flight.
+`TakenOver` marks where that may have happened: the steps that follow the last entry are in doubt, and compensating from
+there covers them. `PivotDecided` is durable before the pivot is sent. Without it the pivot was never sent. With it the
+saga does not compensate while the pivot's outcome is unknown.
 
 A rejection says only that one attempt had no effect. If an earlier attempt may have had one, the rejected step is
 compensated too. A step without a compensation, such as the pivot, is retried instead, unless the participant has stored
@@ -28,6 +28,7 @@ the rejection: a stored rejection is the result of every attempt.
 An attempt that finds the participant unreachable never counts as a failure, so an outage does not use up the retries
 that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
 `SagaPlan.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
+An attempt that only waited in the participant's queue does not count towards that limit either, for a bounded time.
 
 A step with a condition or an item list is a gate: no step of its group, and no later one, is sent before the selection
 is durable. The functions here take the plan to which `dockyard.saga.selection` has applied the selections in the log.
@@ -44,6 +45,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from dockyard.core.execution_mode import ExecutionMode
 from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
     REQUEST_FAILED,
@@ -247,7 +249,7 @@ class SagaState(msgspec.Struct, frozen=True):
 
 
 class DoStepInstruction(msgspec.Struct, frozen=True):
-    """An instruction to the saga executor to attempt a step's action after a delay."""
+    """An instruction to attempt a step's action after a delay."""
 
     step: str
     attempt: int
@@ -255,7 +257,7 @@ class DoStepInstruction(msgspec.Struct, frozen=True):
 
 
 class UndoStepInstruction(msgspec.Struct, frozen=True):
-    """An instruction to the saga executor to attempt a step's compensation after a delay."""
+    """An instruction to attempt a step's compensation after a delay."""
 
     step: str
     attempt: int
@@ -263,13 +265,13 @@ class UndoStepInstruction(msgspec.Struct, frozen=True):
 
 
 class SelectInstruction(msgspec.Struct, frozen=True):
-    """An instruction to the saga executor to evaluate a step's condition or item list, and log the result durably."""
+    """An instruction to evaluate a step's condition or item list, and log the result."""
 
     step: str
 
 
 class WriteLogInstruction(msgspec.Struct, frozen=True):
-    """An instruction to the saga executor to write a log entry durably before it continues."""
+    """An instruction to log a decision."""
 
     entry: PivotDecided | UndoDecided | Suspended | Parked | Ended
 
@@ -355,12 +357,24 @@ def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
 def apply_outage_wait(saga: SagaPlan, state: SagaState, entry: AnyLogEntry, turn_seconds: float) -> AnyLogEntry:
     """Return the entry to log for an attempt, given for how long the saga has been running without a break.
 
-    A step's last attempt before the pivot awaits its participant's recovery, within the saga's `outage_wait_seconds`.
+    Before the pivot, an attempt that only waited in a queue is not counted within the saga's `queue_wait_seconds`, and
+    a step's last attempt awaits its participant's recovery within its `outage_wait_seconds`.
     """
     if not isinstance(entry, StepFailed) or state.phase is not SagaPhase.RUNNING:
         return entry
     is_last = state.step_state(entry.step).unreachable_attempts + 1 >= saga.step(entry.step).retry.attempts_max
-    return replace(entry, awaits_recovery=True) if is_last and turn_seconds < saga.outage_wait_seconds else entry
+    awaits_turn = entry.kind is FaultKind.QUEUED and turn_seconds < saga.queue_wait_seconds
+    awaits_recovery = is_last and turn_seconds < saga.outage_wait_seconds
+    return replace(entry, awaits_recovery=True) if awaits_turn or awaits_recovery else entry
+
+
+def is_urgent(saga: SagaPlan, state: SagaState) -> bool:
+    """Return whether a saga must not wait for its turn: it compensates, or may have a hold or a prepare."""
+    if state.undo is not None or saga.mode is ExecutionMode.IMMEDIATE:
+        return state.undo is not None
+    phases = [state.step_state(step.name) for step in saga.steps if step.first_phase or step.resource]
+    may_have_begun = not state.is_waiting or any(phase != _NOT_STARTED for phase in phases)
+    return may_have_begun and not all(phase.done for phase in phases)
 
 
 def _is_uncounted_attempt(phase: SagaPhase, entry: StepFailed | UndoFailed) -> bool:
@@ -384,7 +398,7 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
         case StepRejected(code=code, message=message):
             return replace(before, rejected=True, rejected_in_doubt=False, code=code, message=message)
         case StepFailed(kind=kind, message=message):
-            in_doubt = before.in_doubt or kind is not FaultKind.UNAVAILABLE
+            in_doubt = before.in_doubt or kind not in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
             failed = replace(before, in_doubt=in_doubt, message=message)
             if kind is FaultKind.IN_DOUBT:
                 return replace(failed, failures=before.failures + 1, code=str(FaultKind.IN_DOUBT))

@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace as replace_fields
 from datetime import datetime, timedelta
@@ -25,12 +25,15 @@ from dockyard.errors import (
     UnknownContractError,
 )
 from dockyard.execution.barrier import Operation
+from dockyard.execution.executor import QUEUE_TIMEOUT
+from dockyard.participant.action import Action
 from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import Deadline
 from dockyard.saga.definition import (
+    TIMEOUT_SECONDS,
     Activity,
     LocalActivity,
     OtherSteps,
@@ -97,7 +100,7 @@ class FailureClassifier:
         if error.code == HandlerTimeoutError.default_code:  # The participant is up, and this attempt has failed.
             return FaultKind.IN_DOUBT
         if isinstance(error, UnavailableError):
-            return FaultKind.UNAVAILABLE
+            return FaultKind.QUEUED if error.code == QUEUE_TIMEOUT else FaultKind.UNAVAILABLE
         if error.code in NO_RESPONSE_CODES:
             responded_to_others = self._last_response_at.get(activity, started_at) > started_at
             return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
@@ -161,9 +164,23 @@ def activity_failpoints(saga: SagaPlan) -> tuple[str, ...]:
 
 
 class StepInvoker:
-    """The invoker that makes one attempt of a step and returns a log entry for it."""
+    """The invoker that makes one attempt of a step and returns a log entry for it.
 
-    def __init__(self, participants: Mapping[str, SagaParticipant], clock: Clock, breakpoint_seconds: float) -> None:
+    Args:
+        participants: The participants, by the name that activities use.
+        clock: The source of time.
+        breakpoint_seconds: Added to the timeout of every step.
+        action_timeout: Returns the timeout in seconds of an action's handler, or None if it is not known.
+    """
+
+    def __init__(
+        self,
+        participants: Mapping[str, SagaParticipant],
+        clock: Clock,
+        breakpoint_seconds: float = 0.0,
+        action_timeout: Callable[[Action[Any, Any]], float | None] = lambda action: action.timeout_seconds,
+    ) -> None:
+        self._action_timeout = action_timeout
         self._participants = participants
         self._clock = clock
         self._breakpoint_seconds = breakpoint_seconds
@@ -258,7 +275,8 @@ class StepInvoker:
             raise
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.declared_name}.do", error, started_at)
-            message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
+            had_no_effect = kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
+            message = error.message if had_no_effect else f"{error.code}: {error.message}"
             awaits_rollout = may_wait and error.code == UnknownContractError.default_code
             return StepFailed(step.name, attempt.number, kind, to_safe_text(message), awaits_rollout)
         return StepDone(step.name, result)
@@ -329,9 +347,12 @@ class StepInvoker:
         """Return None for a local step: its participant applies the timeout, and rolls the transaction back."""
         if isinstance(activity, LocalActivity):
             return None
-        # The timeout of an external step is that of its function, which has a commit before and after it.
-        margin_seconds = ATTEMPT_MARGIN_SECONDS if isinstance(activity, RemoteActivity) and activity.function else 0.0
-        return activity.timeout_seconds + margin_seconds + self._breakpoint_seconds
+        seconds = activity.timeout_seconds
+        if isinstance(activity, RemoteActivity) and (seconds is None or activity.function):
+            # The participant needs time for its queue and its commits, besides that for the function.
+            function_seconds = seconds or self._action_timeout(activity.action)
+            seconds = function_seconds and function_seconds + ATTEMPT_MARGIN_SECONDS
+        return (seconds or TIMEOUT_SECONDS) + self._breakpoint_seconds
 
 
 def _with_request(activity: Activity, state: SagaState, attempt: ActivityAttempt, clock: Clock) -> ActivityAttempt:

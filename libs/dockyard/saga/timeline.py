@@ -61,6 +61,7 @@ WAITS_NAMED_MAX = 3
 NOT_PROGRESS = (TakenOver, StepFailed, UndoFailed, CancelRequested)
 PROBLEMS = {
     FaultKind.UNAVAILABLE: "is unavailable",
+    FaultKind.QUEUED: "is busy",
     FaultKind.NO_RESPONSE: "has no result yet",
     FaultKind.IN_DOUBT: "reports an error",
 }

@@ -69,7 +69,7 @@ class SagaSpanRecorder:
                 ).end()
             if is_waiting:
                 self._saga_span = self._start_span(f"{name} (after a wait)", owner_token, records)
-            elif records or instance.owner_token != owner_token:
+            elif records:
                 self._saga_span = self._start_span(f"{name} (resumed)", owner_token, records)
                 self._saga_span.add_event(names.TAKEOVER)
             else:

@@ -56,16 +56,14 @@ IS_UNREACHABLE = text(
      LIMIT 1
     """
 )
-# Returns whether each saga was suspended. The subquery locks in order, so that two transactions cannot deadlock.
+# The subquery locks in order, so that two transactions cannot deadlock.
 WAKE = text(
     """
-    UPDATE dockyard.sagas SET status = CASE status WHEN 'waiting' THEN 'running' ELSE status END,
-                     wake_at = CASE status WHEN 'waiting' THEN NULL ELSE now() END,
+    UPDATE dockyard.sagas SET wake_at = least(wake_at, now()), status = replace(status, 'waiting', 'running'),
                      woke_at = CASE status WHEN 'waiting' THEN now() ELSE woke_at END,
                      updated_at = CASE status WHEN 'waiting' THEN now() ELSE updated_at END
      WHERE saga_id IN (SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) AND status <> 'ended'
                         ORDER BY saga_id FOR NO KEY UPDATE)
-    RETURNING saga_id, wake_at IS NULL
     """
 ).bindparams(*text_arrays("saga_ids"))
 
@@ -139,7 +137,6 @@ async def store_signal(
     return SignalOutcome.DUPLICATE if is_duplicate else SignalOutcome.TOO_LATE
 
 
-async def wake(connection: Connection, saga_ids: Sequence[str]) -> list[str]:
-    """Make sagas repeat their pending steps, and return those that were suspended and now need a replica."""
-    rows = await connection.execute(WAKE, {"saga_ids": list(saga_ids)})
-    return [saga_id for saga_id, was_suspended in rows if was_suspended]
+async def wake(connection: Connection, saga_ids: Sequence[str]) -> None:
+    """Make sagas repeat their pending steps. Those that are suspended become runnable."""
+    await connection.execute(WAKE, {"saga_ids": list(saga_ids)})

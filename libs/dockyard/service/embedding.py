@@ -158,7 +158,7 @@ class _ProblemMiddleware:
 
 
 async def wait_for_lease(membership: ClusterMembership) -> None:
-    """Wait briefly until a coordinator has joined its cluster. A saga that starts earlier waits for the next sweep."""
+    """Wait briefly until a coordinator has joined its cluster. A saga that starts earlier waits for that."""
     if not membership.token:
         with suppress(TimeoutError):
             async with asyncio.timeout(LEASE_WAIT_SECONDS_MAX):

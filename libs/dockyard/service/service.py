@@ -23,7 +23,7 @@ from dockyard.core.joined_unit import join_session
 from dockyard.db.roles import warn_about_excess_privileges
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
-from dockyard.erasure.eraser import ATTEMPT_TIMEOUT_SECONDS, Eraser, ErasureFunction, StoredTypes, erasure_failpoints
+from dockyard.erasure.eraser import Eraser, ErasureFunction, StoredTypes, erasure_failpoints
 from dockyard.erasure.older_data import restart_saga_search
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
@@ -285,8 +285,8 @@ class Service(Generic[S]):
             action: The contract, whose `participant` is this service.
             labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
             timeout_seconds: How long each of the action's functions may run before it is cancelled and rolled back.
-                Defaults to the setting `HANDLER_TIMEOUT_SECONDS`, 4.5. One statement is also limited by
-                `DATABASE_STATEMENT_TIMEOUT_SECONDS`. Give the saga's step a longer timeout, or it retries meanwhile.
+                Defaults to the contract's, or to the setting `HANDLER_TIMEOUT_SECONDS`, 4.5. One statement is also
+                limited by `DATABASE_STATEMENT_TIMEOUT_SECONDS`. Other services' sagas know only the contract's.
             group_commit: Let invocations that arrive together run one after another in one transaction, which saves
                 CPU and lock waits on a hot row. The results are those of separate transactions. A group still shares
                 transaction-scoped state: `SET LOCAL`, temporary tables, `session.info`, and writes from `tx.defer`,
@@ -298,7 +298,7 @@ class Service(Generic[S]):
             TypeError: If the handler is not async, or has other parameters.
             ValueError: If the action belongs to another service, or is already implemented.
         """
-        options = HandlerOptions(timeout_seconds, group_commit)
+        options = HandlerOptions(action.timeout_seconds if timeout_seconds is None else timeout_seconds, group_commit)
         return lambda handler: self.add_action(ActionHandler(lambda: self.context, action, handler, labels, options))
 
     def external_action(
@@ -306,7 +306,7 @@ class Service(Generic[S]):
         action: Action[RequestT, ResultT],
         *,
         labels: ActionLabels | None = None,
-        timeout_seconds: float = CALL_TIMEOUT_SECONDS,
+        timeout_seconds: float | None = None,
         hook_timeout_seconds: float | None = None,
         group_commit: bool = False,
         concurrent_attempts: bool = False,
@@ -320,7 +320,8 @@ class Service(Generic[S]):
         Args:
             action: The contract, whose `participant` is this service.
             labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
-            timeout_seconds: The deadline of one invocation of a function, which `http_client` obeys. Defaults to 8.
+            timeout_seconds: The deadline of one invocation of a function, which `http_client` obeys. Defaults to the
+                contract's, or to 8.
             hook_timeout_seconds: The timeout of the `before` and `after` hooks. See `timeout_seconds` in `action`.
             group_commit: Let the hooks of several calls share transactions. See `action`.
             concurrent_attempts: Repeat a call at once after a crash, or if another replica is slow. Pass True only if
@@ -339,7 +340,7 @@ class Service(Generic[S]):
                 action,
                 function,
                 labels,
-                timeout_seconds,
+                (action.timeout_seconds or CALL_TIMEOUT_SECONDS) if timeout_seconds is None else timeout_seconds,
                 options,
                 key_lifetime=key_lifetime,
                 concurrent_attempts=concurrent_attempts,
@@ -365,9 +366,7 @@ class Service(Generic[S]):
             return function
 
         action = erase_action(self.name)
-        self.external_action(
-            action, timeout_seconds=ATTEMPT_TIMEOUT_SECONDS, concurrent_attempts=True, key_lifetime=None
-        )(erase_personal_data)
+        self.external_action(action, concurrent_attempts=True, key_lifetime=None)(erase_personal_data)
         self.resource(restart_saga_search)
         declare_failpoints(*erasure_failpoints(self.name))
         return register
@@ -493,9 +492,9 @@ class Service(Generic[S]):
     ) -> Coordinator:
         """Run sagas on this service, and return the object that starts, aborts and awaits them.
 
-        This adds the executor, its lease and the takeover of failed replicas' sagas, the responses to participants with
-        expired holds, the admin API at `/v1/transactions`, backlog metrics, and the purge of ended sagas. Call it once,
-        after all steps are declared.
+        This adds the scheduler, its lease and the takeover of failed replicas' sagas, the responses to participants
+        with expired holds, the admin API at `/v1/transactions`, backlog metrics, and the purge of ended sagas. Call it
+        once, after all steps are declared.
 
         Args:
             *sagas: Every saga and variant, including older versions that may still have unfinished instances. The

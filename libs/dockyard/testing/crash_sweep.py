@@ -11,7 +11,7 @@ from dockyard.participant.two_phase import AFTER_COMMIT, AFTER_PREPARE, BEFORE_C
 from dockyard.saga.builder import Saga, compile_saga
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import RemoteActivity, Step, StepKind, WaitActivity
-from dockyard.saga.executor import WAIT_WRITES, selection_writes
+from dockyard.saga.writer import WAIT_WRITES, selection_writes
 
 
 def crash_points(

@@ -260,7 +260,7 @@ class SimulatedSaga(StepResults):
         _run_blocking(self._drive())
 
     async def _drive(self) -> None:
-        """Do what the executor does for one turn of a saga."""
+        """Do what `SagaDriver` does for one turn of a saga."""
         while instructions := next_instructions(self._plan, self._state):
             state, started_at = self._state, self.now
             for instruction in instructions:

@@ -14,7 +14,7 @@ import pytest
 
 from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.builder import compile_saga
-from dockyard.saga.executor import WAIT_WRITES, saga_failpoints
+from dockyard.saga.writer import WAIT_WRITES, saga_failpoints
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE
 from order.saga import CHECKOUT_SAGAS
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS

@@ -1,16 +1,18 @@
 """The decision log: the race between an abort and the pivot, and what participants are told about it."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 
 import pytest
 import pytest_asyncio
 
 from dockyard import InvalidRequestError, NotFoundError, ServiceSettings, UnavailableError
 from dockyard.core import watcher
+from dockyard.db.connection import Connection
 from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.runtime.clock import RANDOM_BYTES, sortable_id
-from dockyard.saga import Failure
+from dockyard.saga import Failure, decisions
+from dockyard.saga.definition import Decision
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
 from tests.tokens import PEER_METADATA
@@ -65,16 +67,25 @@ async def test_abort_waits_for_a_pivot_in_progress_and_loses(trips: Trips) -> No
 
 @pytest.mark.parametrize(("abort_commits", "effects"), [(True, ABORTED), (False, CONFIRMED)])
 async def test_pivot_waits_for_an_abort_in_progress(
-    trips: Trips, hotels: FakeParticipant, abort_commits: bool, effects: list[str]
+    trips: Trips, monkeypatch: pytest.MonkeyPatch, abort_commits: bool, effects: list[str]
 ) -> None:
-    trip_id, reserving = await start_until_reserving(trips, hotels)
+    record, deciding = decisions.record, trips.pause("pivot")
+
+    async def record_later(connection: Connection, wanted: Mapping[str, Decision]) -> object:
+        if wanted:
+            await trips.reach("pivot")
+        return await record(connection, wanted)
+
+    monkeypatch.setattr(decisions, "record", record_later)
+    trip_id = await trips.start(trips.tcc)
+    await trips.until_reached("pivot")
     aborting = trips.pause("abort")
     if not abort_commits:
         trips.errors["abort"] = UnavailableError("the abort failed")
 
     async def let_the_pivot_wait() -> None:
         await trips.until_reached("abort")
-        reserving.set()
+        deciding.set()
         await trips.until_lock_is_awaited()
         aborting.set()
 
@@ -82,6 +93,20 @@ async def test_pivot_waits_for_an_abort_in_progress(
 
     await trips.wait(trip_id)
     assert await trips.effects(trip_id) == effects
+
+
+async def test_decision_without_a_handler_loses_against_an_abort_that_was_not_announced(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    reserving = hotels.pause("do reserve-room")
+    trip_id = await trips.start(trips.prepaid)
+    await hotels.until_reached("do reserve-room")
+
+    await trips.query("UPDATE dockyard.sagas SET decision = 'abort', abort_code = 'withdrawn'")
+    reserving.set()
+
+    assert (await trips.wait(trip_id)).failure == Failure("withdrawn", "")
+    assert (trips.reached, hotels.effects[trip_id]) == (["fail"], {})
 
 
 async def test_racing_aborts_and_pivots_agree_on_one_outcome(trips: Trips) -> None:

@@ -98,12 +98,13 @@ async def test_saga_that_a_replica_cannot_decode_is_left_to_others_for_a_while(
 ) -> None:
     trip_id = await trips.park_at(trips, "confirm")
     await trips.query(change)
-    executor = trips.sagas._running().runtime.executor
+    scheduler = trips.sagas._running().runtime.scheduler
     takeovers = "SELECT 1 FROM dockyard.saga_log WHERE entry->>'type' = 'TakenOver'"
 
-    assert await trips.act("retry", trip_id) == "resumed"  # This also takes the saga over, if the replica can.
+    assert await trips.act("retry", trip_id) == "resumed"
+    await scheduler._poll()
 
-    assert trip_id not in executor.saga_ids
+    assert trip_id not in scheduler.drivers
     assert await trips.query(takeovers) == []
     (listed,) = (await trips.get())["transactions"]
     assert "this replica cannot decode its input or a result: " in listed["waits_for"]

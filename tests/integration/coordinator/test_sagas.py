@@ -147,29 +147,27 @@ async def test_recovery_repeats_no_local_effect_and_restores_its_result(
         await hotels.until_reached("do reserve-room")
         asyncio.get_running_loop().call_soon(reserving.set)
     async with Trips().running(settings, background_tasks=False) as stopped:
-        await stopped.query(
-            "DELETE FROM dockyard.saga_log"
-        )  # As after a crash, which loses the lazily written results.
+        # As after a crash between each commit and its entry.
+        await stopped.query("DELETE FROM dockyard.saga_log WHERE seq > 1")
 
     async with Trips().running(settings) as second:
         assert (await second.wait(trip_id)).state == "completed"
         assert await second.effects(trip_id) == CONFIRMED
 
 
-async def test_pivot_is_rolled_back_if_its_log_entries_are_fenced_off(trips: Trips, hotels: FakeParticipant) -> None:
-    reserving = hotels.pause("do reserve-room")
+async def test_pivot_is_rolled_back_if_its_log_entries_are_fenced_off(trips: Trips) -> None:
+    confirming = trips.pause("confirm")
     trip_id = await trips.start()
-    await hotels.until_reached("do reserve-room")
-    await until(
-        lambda: trips.query("SELECT 1 FROM dockyard.saga_log")
-    )  # After this flush, the next write is the pivot's.
-    await trips.query("UPDATE dockyard.sagas SET owner_token = owner_token + 100")
-
-    reserving.set()
     await trips.until_reached("confirm")
+    await trips.query(
+        """INSERT INTO dockyard.saga_log SELECT saga_id, max(seq) + 1, now(), '{"type": "Parked", "reason": ""}'
+             FROM dockyard.saga_log GROUP BY saga_id"""
+    )
+
+    confirming.set()
 
     async def has_stopped() -> bool:
-        return trip_id not in trips.sagas._running().runtime.executor.saga_ids
+        return trip_id not in trips.sagas._running().runtime.scheduler.drivers
 
     await until(has_stopped)
     assert await trips.effects(trip_id) == ["award"]

@@ -9,6 +9,7 @@ from prometheus_client import REGISTRY
 from dockyard import Saga, SagaRun, ServiceSettings, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.participant.termination import CoordinatorOutcome
+from dockyard.saga.log import Room
 from dockyard.saga.runtime import CoordinatorRuntime
 from dockyard.telemetry import metrics, names
 from tests.integration.coordinator.trips import BROKEN, TWO_ATTEMPTS, Script, TripRequest, Trips
@@ -119,11 +120,11 @@ async def test_replica_leaves_alone_a_saga_that_started_with_other_steps(setting
     ):
         trip_id = await old.start()
 
-        await new.runtime.executor.resume(trip_id)
+        new.runtime.scheduler.poll_soon()
         await new.run("completed")
 
         assert new.reached == ["book", "pay", "notify"]
-        assert await new.runtime.log.list_unfinished("", 10) == {}
+        assert await new.runtime.log.find_runnable({"trip": Room(10, 10)}, [], []) == {}
         assert await new.runtime.count_stranded_sagas() == 1
         assert await new.act("compensate", trip_id) == "history-unreadable"
         with pytest.raises(UnavailableError, match="does not declare version 1 of trip with the steps"):
@@ -166,10 +167,10 @@ async def test_stranded_sagas_cause_no_backpressure(settings: ServiceSettings) -
     async with Release(V1, V2).running(settings, background_tasks=False) as new, new.service.transaction() as tx:
         for _ in range(60):
             new.sagas.start(tx, new.booking, tx.new_id("trip"), TripRequest())
-    metrics.BACKLOG_ITEMS.labels("stalled sagas").set(-1)
+    metrics.BACKLOG_ITEMS.labels("stalled sagas trip").set(-1)
 
     def read_stalled() -> float | None:
-        return REGISTRY.get_sample_value(names.METRIC_BACKLOG_ITEMS, {"component": "stalled sagas"})
+        return REGISTRY.get_sample_value(names.METRIC_BACKLOG_ITEMS, {"component": "stalled sagas trip"})
 
     async def is_measured() -> bool:
         return read_stalled() != -1

@@ -5,6 +5,7 @@ import pytest
 from dockyard import Saga, ServiceSettings, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.runtime.clock import RANDOM_BYTES, sortable_id
+from dockyard.saga.log import Room
 from dockyard.saga.postgres_log import saga_purge
 from tests.integration.coordinator.loans import THREE_DAYS, Application, Loans, Review, declare_approval, new_saga
 
@@ -44,7 +45,8 @@ async def test_replica_without_the_version_leaves_a_waiting_saga_to_one_that_has
                 await request
         assert await runtime.count_stranded_sagas() == 0
         await rolled_back.advance(THREE_DAYS)
-        assert (await runtime.log.wake_due(10), await runtime.count_stranded_sagas()) == ([], 1)
+        assert not await runtime.log.find_runnable({"loan": Room(10, 10)}, [], [])
+        assert await runtime.count_stranded_sagas() == 1
         assert await rolled_back.query("SELECT status FROM dockyard.sagas") == ["waiting"]
 
     async with Loans(declare(2), declare()).running(settings) as restored:

@@ -307,10 +307,12 @@ async def test_waiting_sagas_are_only_rows_and_their_waits_do_not_count_as_lag(
 
     async def read_lags() -> list[float]:
         async with loans.service.context.database.read() as connection:
-            stalled = await connection.execute(STALLED_SAGA_BACKLOG, {"runnable_keys": runtime.declared.runnable_keys})
+            stalled = await connection.execute(
+                STALLED_SAGA_BACKLOG, {"kinds": ["loan"], "runnable_keys": runtime.declared.runnable_keys}
+            )
             return [stalled.one()[1], (await connection.execute(SAGA_BACKLOG)).one()[1]]
 
-    assert (len(runtime.executor.saga_ids), await read_lags()) == (0, [0, 0])
+    assert (len(runtime.scheduler.drivers), await read_lags()) == (0, [0, 0])
     assert await loans.query("SELECT DISTINCT owner_token FROM dockyard.sagas") == [0]
     hotels.pause("undo reserve-room")
     await loans.advance(THREE_DAYS)
@@ -324,7 +326,7 @@ async def test_woken_sagas_that_are_stuck_leave_room_for_new_ones(
 ) -> None:
     other = new_saga("voucher")
     other.step(SEND_VOUCHER, one_night, compensate=False)
-    small = settings.model_copy(update={"sagas_in_flight_max": 4})
+    small = settings.model_copy(update={"sagas_in_flight_max": 2})
     async with Loans(declare_approval()[0], other).running(small) as loans:
         loan_ids = [await loans.start_waiting() for _ in range(5)]
         release = hotels.pause("undo reserve-room")

@@ -137,7 +137,7 @@ async def serve_participant() -> AsyncIterator[FakeParticipant]:
 
 
 async def until_joined(context: ServiceContext) -> None:
-    """Wait until a coordinator has its lease. A saga that starts earlier has to wait for a sweep."""
+    """Wait until a coordinator has its lease. A saga that starts earlier has to wait for a poll."""
 
     async def has_joined() -> bool:
         return bool(context.membership.token)

@@ -7,9 +7,11 @@ import pytest
 from sqlalchemy import text
 from sqlalchemy.exc import StatementError
 
-from dockyard import Saga, SagaRun, Service, Transaction
+from dockyard import Action, RetryPolicy, Saga, SagaRun, Service, Transaction
 from dockyard.errors import LockTimeoutError
 from dockyard.execution import executor
+from dockyard.runtime.batching import MONOTONIC
+from dockyard.runtime.request_metadata import current_request
 from tests.running_service import describe, rows, run_service, together
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
@@ -85,7 +87,47 @@ async def test_an_invocation_fails_when_it_has_waited_too_long_for_its_turn(
         outcomes = await together(slow(Rooms()))
         gate.opened.set()
 
-    assert list(map(describe, outcomes)) == ["overloaded"]
+    assert list(map(describe, outcomes)) == ["queue-timeout"]
+
+
+async def test_only_attempts_that_never_began_are_not_counted(hotels_url: str) -> None:
+    service, gate, once = Service("hotels"), Gate(), RetryPolicy(1, 0, 0.05)
+    slow = service.action(Action("hotels", "slow", request=Rooms), timeout_seconds=LONG)(gate.wait)
+    update = service.action(Action("hotels", "update", request=Rooms))(set_free)
+    queued, locked = Saga("queued", input=Rooms), Saga("locked", input=Rooms)
+    for saga, handler in ((queued, slow), (locked, update)):
+        saga.step(handler.action, lambda run: run.input, compensate=False, retry=once, timeout_seconds=1)
+    sagas = service.coordinator(queued, locked)
+
+    async with run_service(service, hotels_url, background_tasks=True) as hotels, asyncio.TaskGroup() as group:
+        for number in range(INVOCATIONS_PER_HANDLER):
+            group.create_task(slow(Rooms(), key=str(number)))
+        await gate.until_reached(INVOCATIONS_PER_HANDLER)
+        waiting = await sagas.run(queued, Rooms(), wait_seconds=0)
+        await until(lambda: rows(hotels_url, "SELECT 1 FROM dockyard.saga_log WHERE entry->>'kind' = 'queued'"))
+        async with hotels.locking("SELECT FROM hotels FOR UPDATE"):
+            assert (await sagas.run(locked, Rooms(), wait_seconds=LONG)).state == "compensated"
+        gate.opened.set()
+        assert (await sagas.wait(waiting.saga_id, LONG)).state == "completed"
+
+
+@pytest.mark.parametrize(("contract_seconds", "handler_seconds"), [(100, None), (None, 100)])
+async def test_default_timeout_of_a_step_covers_that_of_its_action(
+    hotels_url: str, contract_seconds: int | None, handler_seconds: int | None
+) -> None:
+    service, saga, seconds_left = Service("hotels"), Saga("stay", input=Rooms), []
+    action = Action("hotels", "slow", request=Rooms, timeout_seconds=contract_seconds)
+    saga.step(action, lambda run: run.input, compensate=False)
+    sagas = service.coordinator(saga)
+
+    @service.action(action, timeout_seconds=handler_seconds)
+    async def slow(tx: Transaction, rooms: Rooms) -> None:
+        seconds_left.append(current_request().deadline - MONOTONIC())
+
+    async with run_service(service, hotels_url, background_tasks=True):
+        await sagas.run(saga, Rooms(), wait_seconds=LONG)
+
+    assert slow.timeout_seconds == 100 and 50 < seconds_left[0] < 106
 
 
 async def test_an_invocation_keeps_its_ordering_key_after_its_caller_is_cancelled(hotels_url: str) -> None:

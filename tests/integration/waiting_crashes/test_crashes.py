@@ -10,7 +10,7 @@ import pytest
 
 from dockyard.core.context import commit_failpoints
 from dockyard.saga.builder import compile_saga
-from dockyard.saga.executor import saga_failpoints
+from dockyard.saga.writer import saga_failpoints
 from dockyard.testing import RunningSystem, crash_points
 from dockyard.testing.running_system import run_system
 from dockyard_cli.system import System
@@ -114,6 +114,24 @@ def test_crash_does_not_change_the_outcome(
     late_signal = lending.http("loans").post(f"/loans/{loan_id}/signal").json()
     assert late_signal == ("duplicate" if crash.event == "signal" else "too-late")
     record_property(KILLED, f"{'waiting':14} {crash.event:10} {crash.service:10} {crash.point}")
+
+
+@pytest.mark.parametrize(
+    ("point", "repeated"),
+    [
+        ("saga.before-call:third.do", []),
+        ("saga.after-call:second.do", ["second"]),
+        pytest.param("loans.commit.after", [], marks=pytest.mark.sweep),
+        pytest.param("saga.before-write:Ended", ["third"], marks=pytest.mark.sweep),
+    ],
+)
+def test_crash_repeats_only_the_step_in_flight(lending: RunningSystem, point: str, repeated: list[str]) -> None:
+    with lending.crash_at("loans", point):
+        survey_id = lending.http("loans").post("/surveys").raise_for_status().json()
+        _wait_for_status(lending, survey_id, "ended")
+
+    calls = [row.effect for row in lending.query("loans", SELECT_EFFECTS, id=survey_id)]
+    assert sorted(calls) == sorted(["first", "second", "third", *repeated])
 
 
 def test_every_failpoint_of_the_saga_is_covered() -> None:

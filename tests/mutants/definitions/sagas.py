@@ -7,7 +7,7 @@ UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py
 CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
 VERSIONS = "tests/integration/coordinator/test_versions.py"
 LATER_SAGAS = "tests/integration/coordination/test_later_sagas.py"
-EXTERNAL_STEPS = "tests/integration/coordinator/test_external_steps.py"
+SCHEDULER = "tests/unit/saga/test_scheduler.py"
 COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
 SAGA_LOG = "tests/conformance/test_saga_log.py"
 WAITING_MODEL = "tests/unit/saga/test_waiting_model.py::test_invariants_hold_in_every_reachable_state"
@@ -15,11 +15,46 @@ WAITING_SIMULATION = "tests/simulation/test_waiting_saga_faults.py"
 
 MUTANTS = (
     Mutant(
-        "external steps: the earlier results are not in the log when the function reads them",
-        "libs/dockyard/saga/executor.py",
-        "if turn.unsaved and any(_calls_external_step(turn.saga, instruction) for instruction in instructions):",
-        "if False:",
-        (f"{EXTERNAL_STEPS}::test_each_saga_of_a_transaction_makes_its_own_call",),
+        "driver: a step begins before the earlier entries are durable",
+        "libs/dockyard/saga/driver.py",
+        "return begins and not step.is_log_only",
+        "return False",
+        (f"{SCHEDULER}::test_every_entry_is_durable_before_the_next_step_begins",),
+    ),
+    Mutant(
+        "writer: a decision without a handler ignores an abort",
+        "libs/dockyard/saga/postgres_log.py",
+        " AND NOT (decides AND decision = 'abort')",
+        "",
+        (f"{SAGA_LOG}::test_decision_to_commit_is_written_unless_an_abort_came_first",),
+    ),
+    Mutant(
+        "writer: any replica may append to a log",
+        "libs/dockyard/saga/postgres_log.py",
+        " AND (is_claim OR token IN (0, owner_token))",
+        "",
+        (f"{SAGA_LOG}::test_only_the_owner_can_write_a_saga_log",),
+    ),
+    Mutant(
+        "scheduler: a saga with a hold waits for its turn",
+        "libs/dockyard/saga/state_machine.py",
+        "return may_have_begun and not",
+        "return False and not",
+        (f"{SCHEDULER}::test_only_a_saga_that_has_a_hold_or_must_compensate_skips_its_turn",),
+    ),
+    Mutant(
+        "an attempt that only waited in a queue is counted",
+        "libs/dockyard/saga/state_machine.py",
+        "if awaits_turn or awaits_recovery",
+        "if awaits_recovery",
+        ("tests/integration/execution/test_queues.py::test_only_attempts_that_never_began_are_not_counted",),
+    ),
+    Mutant(
+        "direct start: the key of an unfinished saga is purged",
+        "libs/dockyard/saga/direct_start.py",
+        "saga_id in unfinished for",
+        "False for",
+        ("tests/integration/coordinator/test_direct_start.py::test_key_outlives_an_unfinished_saga",),
     ),
     Mutant(
         "saga: the sagas of a transaction share their keys",
@@ -52,8 +87,8 @@ MUTANTS = (
     Mutant(
         "waits: a suspension overwrites an earlier wake-up",
         "libs/dockyard/saga/postgres_log.py",
-        "least(wake_at, now() + make_interval(secs => new.wait_seconds))",
-        "coalesce(now() + make_interval(secs => new.wait_seconds), wake_at)",
+        "decision = 'abort' OR NOT is_claim THEN wake_at",
+        "decision = 'abort' THEN wake_at",
         (f"{SAGA_LOG}::test_wake_up_ends_a_suspension_and_is_kept_if_it_comes_before",),
     ),
     Mutant(
@@ -86,9 +121,9 @@ MUTANTS = (
     ),
     Mutant(
         "waits: a saga that wakes up ignores the abort in the saga's row",
-        "libs/dockyard/saga/executor.py",
-        "if stored.abort is not None and turn.state.undo is None:",
-        "if stored.abort is not None and not turn.has_woken:",
+        "libs/dockyard/saga/driver.py",
+        "self._cancel = stored.abort",
+        "self._cancel = None",
         (WAITING_SIMULATION,),
     ),
     Mutant(
@@ -97,13 +132,6 @@ MUTANTS = (
         "    if state.log_may_lag:\n        return selected",
         "    if state.log_may_lag:\n        return saga.groups()",
         (WAITING_MODEL,),
-    ),
-    Mutant(
-        "selections: items are sent before their list is durable",
-        "libs/dockyard/saga/executor.py",
-        "await self._append_durably(turn, self._invoker.select(",
-        "self._append(turn, self._invoker.select(",
-        (WAITING_SIMULATION,),
     ),
     Mutant(
         "a misspelled field of an operator's signal is ignored",
@@ -157,8 +185,8 @@ MUTANTS = (
     Mutant(
         "an unavailable attempt hides an earlier attempt in doubt",
         "libs/dockyard/saga/state_machine.py",
-        "in_doubt = before.in_doubt or kind is not FaultKind.UNAVAILABLE",
-        "in_doubt = kind is not FaultKind.UNAVAILABLE",
+        "in_doubt = before.in_doubt or kind not in",
+        "in_doubt = kind not in",
         ("tests/unit/saga/test_state_machine.py::test_in_doubt_pivot_stays_in_doubt_after_an_unavailable_attempt",),
     ),
     Mutant(

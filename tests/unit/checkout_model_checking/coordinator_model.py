@@ -1,8 +1,8 @@
 """A state model of a saga-based checkout for model checking: coordinators, logs, the order and two participants.
 
 A coordinator runs `dockyard.saga.state_machine` on the production saga definitions, reduced to two participants and few
-attempts. It writes its log like `dockyard.saga.executor`: decisions are durable before it continues, and other entries
-may be lost in a crash. A slow coordinator may continue after another one has taken over.
+attempts. Its log is weaker than that of `dockyard.saga.driver`: only decisions are durable before it continues, and
+other entries may be lost in a crash. A slow coordinator may continue after another one has taken over.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -224,8 +224,6 @@ async def test_full_queue_rejects_new_items() -> None:
         group.create_task(batcher.submit(2))
         await asyncio.sleep(0)
         with pytest.raises(OverloadedError):
-            batcher.offer(3)
-        with pytest.raises(OverloadedError):
             await batcher.submit(3)
         handler.gate.set()
     assert handler.batches == [[0], [1, 2]]
@@ -280,34 +278,6 @@ async def test_drain_finishes_accepted_items_and_rejects_new_ones() -> None:
         handler.gate.set()
     assert drained.done()
     assert [task.result() for task in accepted] == [2, 4]
-
-
-async def test_lazy_item_runs_with_the_next_batch_or_on_drain() -> None:
-    handler = DoublingBatchHandler()
-    batcher = Batcher("test", handler)
-    async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(1, lazy=True))
-        await asyncio.sleep(0)
-        assert handler.batches == []
-        group.create_task(batcher.submit(2))
-    assert handler.batches == [[1, 2]]
-    async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(3, lazy=True))
-        await asyncio.sleep(0)
-        await batcher.drain()
-        assert handler.batches == [[1, 2], [3]]
-
-
-async def test_failed_offer_calls_the_error_callback() -> None:
-    lost: list[tuple[int, str]] = []
-
-    async def fail(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        raise UnavailableError("down")
-
-    batcher = Batcher("test", fail, on_error=lambda item, error: lost.append((item, str(error))))
-    batcher.offer(1)
-    await batcher.drain()
-    assert lost == [(1, "down")]
 
 
 class LockedRowBatchHandlers:

@@ -8,18 +8,18 @@ import os
 from datetime import timedelta
 from typing import Any
 
-from msgspec.structs import replace
-
 from dockyard.errors import InDoubtError, PendingError
 from dockyard.runtime import failpoints
 from dockyard.saga.definition import Activity, SagaPlan
-from dockyard.saga.executor import SagaExecutor, saga_failpoints
-from dockyard.saga.log import SagaInstance
-from dockyard.saga.step_invoker import ActivityAttempt
+from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance
+from dockyard.saga.log_entries import Started
+from dockyard.saga.scheduler import SagaScheduler
+from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
+from dockyard.saga.writer import saga_failpoints
 from tests.fakes.lease_store import single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time, run_until_idle
+from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
 from tests.unit.saga.step_builders import pivot, retriable, step
 
 CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
@@ -42,19 +42,16 @@ async def _run_scenario(scenario: str) -> None:
     log = MemorySagaLog(clock)
     membership = single_member_cluster(clock)
     shop = FakeParticipant(_network, frozenset({("rejected", "confirm")}))
-    executor = SagaExecutor([CHECKOUT], {"shop": shop}, log, membership, clock)
+    scheduler = SagaScheduler([CHECKOUT], StepInvoker({"shop": shop}, clock), log, membership, clock)
     instance = SagaInstance(scenario, "checkout", 1, {}, "", clock.now())
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(executor.run())
-        if scenario == "taken-over":
-            log.start([instance])
-        await run_until_idle()
-        instance = replace(instance, owner_token=membership.token)
+        running = group.create_task(scheduler.run())
         log.start([instance])
-        executor.start([instance])
+        if scenario == "taken-over":
+            await log.write([LogAppendRequest(scenario, [LogRecord(1, clock.now(), Started())])])
         await advance_time(clock, 5)
         running.cancel()
-    assert not await log.list_unfinished("", 1), f"scenario {scenario} left an unfinished saga"
+    assert log.statuses() <= {ENDED, PARKED}, f"scenario {scenario} left an unfinished saga"
 
 
 def _is_killed_at(failpoint_name: str, scenario: str) -> bool:

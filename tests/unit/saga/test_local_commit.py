@@ -11,13 +11,12 @@ from typing import NoReturn
 import pytest
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.saga.definition import Activity, SagaPlan
-from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
-from dockyard.saga.log import ENDED, PARKED, LogAppendRequest
-from dockyard.saga.step_invoker import ActivityAttempt
+from dockyard.saga.definition import SagaPlan
+from dockyard.saga.log import ENDED, PARKED
+from dockyard.saga.scheduler import RETRY_SECONDS
 from tests.simulation.fake_participant import advance_time, run_until_idle
 from tests.unit.saga.step_builders import pivot, retriable, step
-from tests.unit.saga.test_executor import ExecutorHarness, running_executor
+from tests.unit.saga.test_scheduler import SchedulerHarness, running_scheduler
 
 SHORT = SagaPlan("checkout", (step("deduct"), pivot("confirm")))
 LONG = SagaPlan("checkout", (step("deduct"), pivot("confirm"), retriable("notify")))
@@ -27,7 +26,7 @@ LONG = SagaPlan("checkout", (step("deduct"), pivot("confirm"), retriable("notify
 async def test_local_commit_writes_the_same_log_as_separate_steps(saga: SagaPlan) -> None:
     logs = []
     for local_commit in (False, True):
-        async with running_executor(sagas=[saga], local_commit=local_commit) as harness:
+        async with running_scheduler(sagas=[saga], local_commit=local_commit) as harness:
             harness.start("o1", saga=saga)
             await run_until_idle()
             assert harness.committer.committed == (["o1"] if local_commit else [])
@@ -41,7 +40,7 @@ async def test_local_commit_writes_the_same_log_as_separate_steps(saga: SagaPlan
 
 
 async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
-    async with running_executor(sagas=[SHORT], local_commit=True, rejected_steps=[("o1", "confirm")]) as harness:
+    async with running_scheduler(sagas=[SHORT], local_commit=True, rejected_steps=[("o1", "confirm")]) as harness:
         harness.start("o1", "o2", saga=SHORT)
         await run_until_idle()
         assert harness.committer.committed == ["o2"]
@@ -55,7 +54,7 @@ async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
 async def test_last_compensation_commits_with_the_end_entry() -> None:
     logs = []
     for local_commit in (False, True):
-        async with running_executor(local_commit=local_commit, rejected_steps=[("o1", "charge")]) as harness:
+        async with running_scheduler(local_commit=local_commit, rejected_steps=[("o1", "charge")]) as harness:
             harness.start("o1")
             await run_until_idle()
             assert harness.committer.committed == (["o1"] if local_commit else [])
@@ -67,7 +66,7 @@ async def test_last_compensation_commits_with_the_end_entry() -> None:
 
 async def test_earlier_compensation_does_not_end_the_saga() -> None:
     long = SagaPlan("checkout", (step("deduct"), step("charge"), step("book"), pivot("confirm")))
-    async with running_executor(sagas=[long], local_commit=True, rejected_steps=[("o1", "book")]) as harness:
+    async with running_scheduler(sagas=[long], local_commit=True, rejected_steps=[("o1", "book")]) as harness:
         harness.start("o1", saga=long)
         await run_until_idle()
         assert harness.shop.calls[-1] == "o1 charge.undo"
@@ -78,47 +77,20 @@ async def test_earlier_compensation_does_not_end_the_saga() -> None:
 async def test_slow_local_commit_does_not_delay_other_sagas() -> None:
     gate = asyncio.Event()
 
-    def block_commits(harness: ExecutorHarness) -> None:
+    def block_commits(harness: SchedulerHarness) -> None:
         async def commit(*_: object) -> None:
             await gate.wait()
 
         harness.committer.commit = commit  # type: ignore[method-assign, assignment]
 
-    async with running_executor(
+    async with running_scheduler(
         sagas=[LONG], local_commit=True, rejected_steps=[("o2", "deduct")], setup=block_commits
     ) as harness:
         harness.start("o1", saga=LONG)
         await run_until_idle()
         harness.start("o2", saga=LONG)
-        await advance_time(harness.clock, 3 * FLUSH_INTERVAL_SECONDS)
+        await run_until_idle()
         assert await harness.entry_types("o2") == ["Started", "StepRejected", "UndoDecided", "Ended"]
-
-
-async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> None:
-    """Check that a periodic log flush does not repeat a failed attempt to commit a saga step with its log entries.
-
-    A flush queues every saga with unsaved entries. Retrying the local commit would run the pivot twice.
-    """
-    gate = asyncio.Event()
-    attempted: list[str] = []
-
-    def block_commits(harness: ExecutorHarness) -> None:
-        async def commit(_activity: Activity, _attempt: ActivityAttempt, log_append: LogAppendRequest) -> None:
-            attempted.append(log_append.saga_id)
-            await gate.wait()
-            raise UnavailableError("database unavailable")
-
-        harness.committer.commit = commit  # type: ignore[method-assign, assignment]
-
-    async with running_executor(local_commit=True, setup=block_commits) as harness:
-        harness.start("o1")
-        await run_until_idle()
-        await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
-        gate.set()
-        await run_until_idle()
-        assert attempted == ["o1"]
-        assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
-        assert (await harness.entry_types("o1"))[-1] == "Ended"
 
 
 def raise_bug(*_: object) -> NoReturn:
@@ -126,13 +98,15 @@ def raise_bug(*_: object) -> NoReturn:
 
 
 async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> None:
-    def break_committer(harness: ExecutorHarness) -> None:
+    def break_committer(harness: SchedulerHarness) -> None:
         harness.committer._before = raise_bug
 
-    async with running_executor(local_commit=True, rejected_steps=[("o1", "charge")], setup=break_committer) as harness:
+    async with running_scheduler(
+        local_commit=True, rejected_steps=[("o1", "charge")], setup=break_committer
+    ) as harness:
         harness.shop.errors["deduct.undo"] = AssertionError("injected bug in the compensation")
         harness.start("o1")
-        await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(harness.clock, 10 * RETRY_SECONDS)
         assert (await harness.load("o1")).status == PARKED
 
 
@@ -149,7 +123,7 @@ def fail_once(error: DockyardError) -> Callable[[], None]:
 
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
-    def inject_failure(harness: ExecutorHarness) -> None:
+    def inject_failure(harness: SchedulerHarness) -> None:
         error = (
             UnavailableError("database unavailable")
             if when == "before"
@@ -157,33 +131,21 @@ async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
         )
         setattr(harness.committer, f"_{when}", fail_once(error))
 
-    async with running_executor(sagas=[LONG], local_commit=True, setup=inject_failure) as harness:
+    async with running_scheduler(sagas=[LONG], local_commit=True, setup=inject_failure) as harness:
         harness.start("o1", saga=LONG)
         await run_until_idle()
-        await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(harness.clock, 2 * RETRY_SECONDS)
         assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
         assert set(harness.shop.action_counts.values()) == {1}
 
 
 @pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])
 async def test_cancel_request_during_the_local_commit_has_no_effect(saga: SagaPlan) -> None:
-    async with running_executor(sagas=[saga], local_commit=True) as harness:
-        harness.committer._before = lambda: harness.executor.request_cancel("o1", "changed my mind")
+    async with running_scheduler(sagas=[saga], local_commit=True) as harness:
+        harness.committer._before = lambda: harness.scheduler.request_cancel("o1", "changed my mind")
         harness.start("o1", saga=saga)
         await run_until_idle()
         assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
         assert harness.shop.active_effects("o1", "confirm") == 1
         records = (await harness.load("o1")).records
         assert [record.seq for record in records] == [*range(1, len(records) + 1)]
-
-
-async def test_flush_concurrent_with_a_local_commit_writes_entries_once() -> None:
-    """Check that saga log entries are written once when a periodic flush overlaps a step that also commits them."""
-    async with running_executor(sagas=[SHORT], local_commit=True) as harness:
-        harness.log.gate.clear()
-        harness.start("o1", saga=SHORT)
-        await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
-        harness.log.gate.set()
-        await run_until_idle()
-        assert harness.committer.committed == ["o1"]
-        assert await harness.entry_types("o1") == ["Started", "StepDone", "PivotDecided", "StepDone", "Ended"]

@@ -17,7 +17,7 @@ from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
 from dockyard.saga.timeline_entries import saga_events
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
 from tests.unit.saga.step_builders import Request, pivot, remote, retriable, step
-from tests.unit.saga.test_executor import running_executor
+from tests.unit.saga.test_scheduler import running_scheduler
 from tests.waiting import work_for
 
 HUGE = "x" * 5_000_000
@@ -64,7 +64,7 @@ async def test_failed_request_function_fails_the_saga_without_sending_the_step(
     build_request: RequestFunction, cause: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     saga = SagaPlan("checkout", (step("deduct"), with_request(step("charge"), build_request)))
-    async with running_executor(sagas=[saga]) as harness:
+    async with running_scheduler(sagas=[saga]) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 1)
         events = [(event.description, event.detail) for event in saga_events(await harness.load("o1"))]
@@ -84,7 +84,7 @@ async def test_step_is_compensated_if_it_was_sent_before_its_request_function_fa
     error: Exception, code: str, tracebacks: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     saga = SagaPlan("checkout", (step("deduct"), with_request(step("charge"), raising(error, after_calls=1))))
-    async with running_executor(network=lose_charge_response, sagas=[saga]) as harness:
+    async with running_scheduler(network=lose_charge_response, sagas=[saga]) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 1)
 
@@ -102,7 +102,7 @@ async def test_failed_request_function_parks_a_saga_that_cannot_compensate(
     earlier: Step, failing: Step, requests_sent: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     saga = SagaPlan("checkout", (earlier, with_request(failing, raising(KeyError("price"), after_calls=requests_sent))))
-    async with running_executor(network=lose_charge_response, sagas=[saga]) as harness:
+    async with running_scheduler(network=lose_charge_response, sagas=[saga]) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 2)
 
@@ -114,7 +114,7 @@ async def test_failed_request_function_parks_a_saga_that_cannot_compensate(
 
 async def attempt(activity: Activity, participant: FakeParticipant) -> object:
     saga = SagaPlan("checkout", (Step("confirm", activity, kind=StepKind.PIVOT),))
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         invoker = StepInvoker({LOCAL: participant, "shop": participant}, harness.clock, 0)
         return await invoker.attempt(harness.instance("o1"), saga, SagaState(), DoStepInstruction("confirm", 1, 0))
 

@@ -5,16 +5,17 @@ import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.runtime.process_liveness import current_process_name
 from dockyard.saga.definition import SagaPlan
-from dockyard.saga.executor import ORPHAN_GRACE_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
 from dockyard.saga.log import SagaInstance
-from dockyard.saga.log_entries import Ended, TakenOver
+from dockyard.saga.log_entries import TakenOver
+from dockyard.saga.scheduler import NEW_OWNER_SECONDS, RETRY_SECONDS, SagaScheduler
+from dockyard.saga.step_invoker import StepInvoker
 from dockyard.telemetry import metrics
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
@@ -30,7 +31,7 @@ SAGA_IDS = [f"o{number}" for number in range(60)]
 
 @dataclass
 class SimulatedReplica:
-    executor: SagaExecutor
+    scheduler: SagaScheduler
     membership: ClusterMembership
     process: FreezableProcessClock
     task: "asyncio.Task[None]"
@@ -38,14 +39,14 @@ class SimulatedReplica:
 
 
 class SimulatedReplicaCluster:
-    """A test cluster of saga executors that share an in-memory log, a lease store and a fake participant.
+    """A test cluster of saga schedulers that share an in-memory log, a lease store and a fake participant.
 
     The participant blocks the `charge` step until `may_charge` is set.
     """
 
     def __init__(self, group: asyncio.TaskGroup) -> None:
         self.clock = ManualClock()
-        self.log = MemorySagaLog()
+        self.log = MemorySagaLog(self.clock)
         self.leases = MemoryLeaseStore(self.clock)
         self.shop = FakeParticipant()
         self.may_charge = self.shop.pause("charge.do")
@@ -56,26 +57,24 @@ class SimulatedReplicaCluster:
         process = FreezableProcessClock(self.clock)
         membership = ClusterMembership(self.leases, process)
         ended: list[str] = []
-        executor = SagaExecutor(
+        scheduler = SagaScheduler(
             sagas,
-            {"shop": FreezableParticipantClient(self.shop, process)},
+            StepInvoker({"shop": FreezableParticipantClient(self.shop, process)}, process),
             self.log,
             membership,
             process,
             on_stop=lambda instance, _: ended.append(instance.saga_id),
         )
-        replica = SimulatedReplica(executor, membership, process, self._group.create_task(executor.run()), ended)
+        replica = SimulatedReplica(scheduler, membership, process, self._group.create_task(scheduler.run()), ended)
         self.replicas.append(replica)
         await run_until_idle()
         return replica
 
     async def start_sagas(self, replica: SimulatedReplica, *names: str) -> None:
         now = self.clock.now()
-        instances = [
-            SagaInstance(name, "checkout", 1, {}, "", now, owner_token=replica.membership.token) for name in names
-        ]
+        instances = [SagaInstance(name, "checkout", 1, {}, "", now) for name in names]
         self.log.start(instances)
-        replica.executor.start(instances)
+        replica.scheduler.offer(instances)
         await run_until_idle()
 
     async def owner_tokens(self) -> Mapping[str, int]:
@@ -107,7 +106,9 @@ async def test_each_process_runs_the_sagas_that_it_started() -> None:
 
 async def test_sagas_of_a_crashed_replica_are_shared_among_the_others() -> None:
     async with running_cluster() as cluster:
-        crashed, first, second = [await cluster.start_replica() for _ in range(3)]
+        crashed, first, second = [
+            await cluster.start_replica([replace(CHECKOUT, concurrency_max=limit)]) for limit in (60, 40, 40)
+        ]
         await cluster.start_sagas(crashed, *SAGA_IDS)
         await advance_time(cluster.clock, 1)
         crashed.task.cancel()
@@ -135,7 +136,7 @@ async def test_graceful_shutdown_hands_sagas_over_before_the_lease_expires() -> 
         await cluster.start_sagas(stopping, "o1")
         stopping.task.cancel()
         await run_until_idle()
-        await stopping.executor.drain()
+        await stopping.scheduler.drain()
         await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
         assert (await cluster.owner_tokens())["o1"] == first.membership.token
 
@@ -148,7 +149,7 @@ async def test_replica_frozen_beyond_its_lease_is_fenced_off() -> None:
         await cluster.start_sagas(frozen, "o1", "o2")
         frozen.process.freeze()
         cluster.may_charge.set()
-        await advance_time(cluster.clock, 2 * LEASE_TTL_SECONDS + SWEEP_INTERVAL_SECONDS)
+        await advance_time(cluster.clock, 2 * LEASE_TTL_SECONDS + RETRY_SECONDS)
         assert sorted(other.ended) == ["o1", "o2"]
         written = {name: list(stored.records) for name, stored in (await cluster.log.load(["o1", "o2"])).items()}
         frozen.process.thaw()
@@ -173,26 +174,26 @@ async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> Non
         await cluster.start_sagas(newest, *SAGA_IDS)
         newest.task.cancel()
         await run_until_idle()
-        await newest.executor.drain()
-        await advance_time(cluster.clock, SWEEP_INTERVAL_SECONDS)
+        await newest.scheduler.drain()
+        await advance_time(cluster.clock, RETRY_SECONDS)
         assert Counter((await cluster.owner_tokens()).values()) == {first.membership.token: len(SAGA_IDS)}
 
 
-async def test_sweep_does_not_take_sagas_from_a_replica_that_just_joined() -> None:
-    """Check that a replica's recovery sweep leaves alone the sagas of a peer that has just joined.
+async def test_replica_does_not_take_sagas_from_a_replica_that_just_joined() -> None:
+    """Check that a replica leaves alone the sagas of a peer that has just joined.
 
-    A replica discovers new peers when it renews its lease, but it may sweep before that.
+    A replica discovers new peers when it renews its lease, but it may search for sagas before that.
     """
     async with running_cluster() as cluster:
         old = await cluster.start_replica()
         new = await cluster.start_replica()
         assert not old.membership.peer_tokens
         await cluster.start_sagas(new, *SAGA_IDS)
-        await old.executor._sweep()
+        await old.scheduler._poll()
         await run_until_idle()
         assert Counter((await cluster.owner_tokens()).values()) == {new.membership.token: len(SAGA_IDS)}
         new.task.cancel()
-        await advance_time(cluster.clock, LEASE_TTL_SECONDS + ORPHAN_GRACE_SECONDS + 2 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS + NEW_OWNER_SECONDS + 2 * RETRY_SECONDS)
         assert Counter((await cluster.owner_tokens()).values()) == {old.membership.token: len(SAGA_IDS)}, (
             "the sagas of a replica that was never discovered must be taken over"
         )
@@ -202,52 +203,32 @@ async def test_sweep_does_not_take_sagas_from_a_replica_that_just_joined() -> No
 async def test_new_replica_keeps_its_sagas_while_a_dead_member_is_removed() -> None:
     async with running_cluster() as cluster:
         old = await cluster.start_replica()
-        sweeps = 0
+        searches = 0
 
         async def release(_: int) -> None:
-            nonlocal sweeps
-            await old.executor._sweep()
-            sweeps += 1
+            nonlocal searches
+            await old.scheduler._poll()
+            searches += 1
 
         cluster.leases.release = release  # type: ignore[assignment]
         await cluster.leases.acquire(f"{current_process_name()}0")
         new = await cluster.start_replica()
         await cluster.start_sagas(new, *SAGA_IDS)
-        sweeps = 0
+        searches = 0
         await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
-        assert sweeps
+        assert searches
         assert Counter((await cluster.owner_tokens()).values()) == {new.membership.token: len(SAGA_IDS)}
 
 
 async def test_sagas_unknown_to_one_replica_are_taken_over_by_another() -> None:
-    """Check that another replica takes over orphaned sagas if the assigned replica lacks their definition."""
     async with running_cluster() as cluster:
         crashed, capable = await cluster.start_replica(), await cluster.start_replica()
         await cluster.start_replica(sagas=[])
         await cluster.start_sagas(crashed, *SAGA_IDS)
         crashed.task.cancel()
         cluster.may_charge.set()
-        await advance_time(cluster.clock, LEASE_TTL_SECONDS + SWEEP_INTERVAL_SECONDS)
-        assert 0 < len(capable.ended) < len(SAGA_IDS)
-        await advance_time(cluster.clock, ORPHAN_GRACE_SECONDS + 2 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS + RETRY_SECONDS)
         assert sorted(capable.ended) == sorted(SAGA_IDS)
-
-
-async def test_saga_started_under_an_expired_lease_is_recovered() -> None:
-    async with running_cluster() as cluster:
-        stopped, first = await cluster.start_replica(), await cluster.start_replica()
-        stopped.task.cancel()
-        await run_until_idle()
-        await stopped.executor.drain()
-        cluster.may_charge.set()
-        late = SagaInstance("o1", "checkout", 1, {}, "", cluster.clock.now(), owner_token=stopped.membership.token)
-        cluster.log.start([late])
-        first.executor.start([late])
-        await run_until_idle()
-        assert first.ended == []
-        await advance_time(cluster.clock, 2 * SWEEP_INTERVAL_SECONDS)
-        assert first.ended == ["o1"]
-        assert (await cluster.log.load(["o1"]))["o1"].records[-1].entry == Ended("completed")
 
 
 async def test_replica_without_a_lease_does_not_run_unowned_sagas() -> None:

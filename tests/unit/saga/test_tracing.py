@@ -13,15 +13,15 @@ from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.telemetry import names
 from tests.fakes.lease_store import LEASE_TTL_SECONDS
 from tests.simulation.fake_participant import DeliverCommandCallback, SimulatedNetwork, advance_time
-from tests.unit.saga.test_executor import ExecutorHarness, running_executor
+from tests.unit.saga.test_scheduler import SchedulerHarness, running_scheduler
 
 TRACEPARENT = f"00-{'a' * 32}-{'b' * 16}-01"
 
 
-async def run_saga(harness: ExecutorHarness) -> None:
+async def run_saga(harness: SchedulerHarness) -> None:
     instance = replace(harness.instance("o1"), traceparent=TRACEPARENT)
     harness.memory_log.start([instance])
-    harness.executor.start([instance])
+    harness.scheduler.offer([instance])
     await advance_time(harness.clock, 2)
 
 
@@ -48,7 +48,7 @@ def failing_network(step: str, error: DockyardError, times: int) -> SimulatedNet
 async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
     local_commit: bool, spans: InMemorySpanExporter
 ) -> None:
-    async with running_executor(
+    async with running_scheduler(
         network=failing_network("charge", UnavailableError("open", code="breaker-open"), 1), local_commit=local_commit
     ) as harness:
         await run_saga(harness)
@@ -57,20 +57,20 @@ async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
 
 
 async def test_a_rejected_step_is_marked_and_its_compensations_are_not(spans: InMemorySpanExporter) -> None:
-    async with running_executor(rejected_steps=[("o1", "charge")]) as harness:
+    async with running_scheduler(rejected_steps=[("o1", "charge")]) as harness:
         await run_saga(harness)
     assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate deduct"]
     assert span_events(spans, "charge") == [names.REJECTED]
 
 
 async def test_a_step_that_runs_out_of_attempts_is_marked(spans: InMemorySpanExporter) -> None:
-    async with running_executor(network=failing_network("charge", InDoubtError("response lost"), 100)) as harness:
+    async with running_scheduler(network=failing_network("charge", InDoubtError("response lost"), 100)) as harness:
         await run_saga(harness)
     assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate charge", "compensate deduct"]
 
 
 async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(spans: InMemorySpanExporter) -> None:
-    async with running_executor(network=failing_network("notify", InDoubtError("internal error"), 100)) as harness:
+    async with running_scheduler(network=failing_network("notify", InDoubtError("internal error"), 100)) as harness:
         await run_saga(harness)
     assert span_names(spans) == ["saga checkout!", "deduct", "charge", "confirm", "notify!"]
 
@@ -78,11 +78,11 @@ async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(span
 async def test_takeover_exports_the_span_of_the_interrupted_turn(
     spans: InMemorySpanExporter,
 ) -> None:
-    async with running_executor() as first:
+    async with running_scheduler() as first:
         first.shop.pause("charge.do")
         await run_saga(first)
     await advance_time(first.clock, 2 * LEASE_TTL_SECONDS)
-    async with running_executor(memory_log=first.memory_log, leases=first.leases) as second:
+    async with running_scheduler(memory_log=first.memory_log, leases=first.leases) as second:
         await advance_time(second.clock, 2)
     by_id = {span.context.span_id: span for span in spans.get_finished_spans()}
     children: dict[str, list[str]] = {}

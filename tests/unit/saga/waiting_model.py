@@ -4,8 +4,9 @@ Replicas run the production state machine and `apply_selections` on a compiled p
 log, the saga's row, the rows of its waits, and a participant. Each transition is one database statement or one call,
 so signals, deadlines, aborts, crashes and takeovers occur between any two of them, in every order.
 
-Step results are written lazily. A replica that has lost the saga sends commands until its next write. A condition or an
-item list has another value each time it is evaluated, or raises. Notifications of an abort may be lost.
+The model may delay step results, which the driver never does. A replica that has lost the saga sends commands until its
+next write. A condition or an item list has another value each time it is evaluated, or raises. Notifications of an
+abort may be lost.
 """
 
 from collections import Counter

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from fastapi import Security
 
 from dockyard import ExternalCall, IdempotencyKey, RejectedError, Saga, SagaRun, Service, Transaction, anonymous
-from lab.benchmarks.peers.checkout_steps import CONFIRMED, DEFAULT, FORM, GROUPED, REJECTED, CheckoutSteps
+from lab.benchmarks.peers.checkout_steps import COMMAND, CONFIRMED, DEFAULT, FORM, REJECTED, CheckoutSteps
 
 WAIT_TIMEOUT_SECONDS = 30
 STATUS_BY_SAGA_STATE = {"completed": CONFIRMED, "compensated": REJECTED}
@@ -65,8 +65,7 @@ add_step("confirm")
 sagas = service.coordinator(checkout)
 
 
-# Idempotent steps have no transaction, so this command is the only handler whose transactions can be shared.
-@service.command(group_commit=form == GROUPED)
+@service.command()
 async def start_checkout(tx: Transaction, order: Order) -> Started:
     saga_id = tx.new_id("checkout")
     sagas.start(tx, checkout, saga_id, order)
@@ -76,6 +75,9 @@ async def start_checkout(tx: Transaction, order: Order) -> Started:
 # The other engines authenticate no request, and the benchmark compares the same work.
 @service.app.post("/orders", dependencies=[Security(anonymous)])
 async def place_order(order: Order, key: IdempotencyKey) -> str:
-    started = await start_checkout(order, key=key)
-    status = await sagas.wait(started.saga_id, WAIT_TIMEOUT_SECONDS)
+    if form == COMMAND:
+        started = await start_checkout(order, key=key)
+        status = await sagas.wait(started.saga_id, WAIT_TIMEOUT_SECONDS)
+    else:
+        status = await sagas.run(checkout, order, key=key, wait_seconds=WAIT_TIMEOUT_SECONDS)
     return STATUS_BY_SAGA_STATE[status.state]

@@ -626,10 +626,15 @@ COORDINATORS = (
         steps_hash text COLLATE "C" NOT NULL DEFAULT '',
         wake_at timestamptz,
         woke_at timestamptz,
+        is_urgent boolean NOT NULL DEFAULT false,
         should_resume boolean NOT NULL DEFAULT false
     ) WITH (fillfactor = 70)
     """,
     "CREATE INDEX sagas_unfinished ON dockyard.sagas (saga_id) WHERE status IN ('running', 'compensating')",
+    """
+    CREATE INDEX sagas_runnable ON dockyard.sagas (saga, is_urgent, coalesce(wake_at, '-infinity'))
+     WHERE status IN ('running', 'compensating', 'waiting')
+    """,
     "CREATE INDEX sagas_parked ON dockyard.sagas (updated_at) WHERE status = 'parked'",
     "CREATE INDEX sagas_parked_by_id ON dockyard.sagas (saga_id) WHERE status = 'parked'",
     "CREATE INDEX sagas_waiting ON dockyard.sagas (wake_at) WHERE status = 'waiting'",

@@ -218,6 +218,11 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         context.add_task(context.get(self._create_recovery).run)
         context.get(_start_wake_sender)
 
+    @property
+    def timeout_seconds(self) -> float:
+        """The deadline of one invocation of a function."""
+        return self._functions.timeout_seconds
+
     async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command, and wait for the outside system. The framework calls this."""
         outcome = await context.get(self._create_executor).execute(command, deadline_at)

@@ -121,7 +121,9 @@ class ExternalExecutor:
     async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
         with use_context(command.trace_context):
             ends_at = self._end_of_new_attempt()
-            progress = await self._begins.submit(command, key=command.step_key, deadline_at=deadline_at)
+            progress = await self._begins.submit(
+                command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
+            )
             if isinstance(progress, Exception):
                 raise progress
             with _reporting_in_doubt(command):

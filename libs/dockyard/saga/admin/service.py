@@ -329,7 +329,7 @@ class DistributedTransactionAdmin:
             await _insert_action(unit.connection, request, action, rejected=False)
         _log_action("admin action executed", action)
         if isinstance(target, SagaTarget) and target.state.parked is not None:
-            await self._runtime.executor.resume(request.transaction_id)
+            self._runtime.scheduler.poll_soon()
         return action
 
     async def _signal(
@@ -477,7 +477,7 @@ class DistributedTransactionAdmin:
 
 
 async def _append_entries(tx: Transaction, stored: StoredSaga, entries: Sequence[AnyLogEntry]) -> None:
-    records = [LogRecord(seq, tx.now, entry) for seq, entry in enumerate(entries, stored.records[-1].seq + 1)]
+    records = [LogRecord(seq, tx.now, entry) for seq, entry in enumerate(entries, len(stored.records) + 1)]
     try:
         await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, records)])
     except LogConflictError:

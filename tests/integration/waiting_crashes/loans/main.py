@@ -3,11 +3,26 @@
 from fastapi import Security
 from pydantic import BaseModel
 
-from dockyard import IdempotencyKey, Service, Transaction, authenticate
+from dockyard import IdempotencyKey, Saga, SagaRun, Service, Transaction, authenticate
+from tests.integration.waiting_crashes.contracts import INSERT_EFFECT
 from tests.integration.waiting_crashes.loans.saga import Application, Review, approval, loan
 
 service = Service("loans")
-sagas = service.coordinator(loan)
+survey = Saga("survey", input=Review)
+
+
+def add_question(name: str) -> None:
+    """Add a step that records every call, even a repeated one."""
+
+    @survey.external(name=name, idempotent=True, compensate=False)
+    async def ask(run: SagaRun[Review]) -> None:
+        async with service.transaction() as tx:
+            await tx.session.execute(INSERT_EFFECT, {"loan_id": run.id, "effect": name})
+
+
+for question in ("first", "second", "third"):
+    add_question(question)
+sagas = service.coordinator(loan, survey)
 
 
 class Started(BaseModel):
@@ -24,6 +39,11 @@ async def start(tx: Transaction, application: Application) -> Started:
 @service.app.post("/loans", dependencies=[Security(authenticate)])
 async def apply(application: Application, key: IdempotencyKey) -> Started:
     return await start(application, key=key)
+
+
+@service.app.post("/surveys", dependencies=[Security(authenticate)])
+async def start_survey(key: IdempotencyKey) -> str:
+    return (await sagas.run(survey, Review(verdict=""), key=key)).saga_id
 
 
 @service.app.post("/loans/{loan_id}/signal", dependencies=[Security(authenticate)])

@@ -1,4 +1,4 @@
-"""Tests of the saga executor: running steps, durable log writes, retries, limits and recovery."""
+"""Tests of the saga scheduler and driver: running steps, durable log writes, retries, limits and recovery."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
@@ -9,14 +9,37 @@ from typing import Any
 import pytest
 
 from dockyard.cluster.membership import ClusterMembership
-from dockyard.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
+from dockyard.core.execution_mode import ExecutionMode
+from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, UnavailableError
+from dockyard.execution.executor import QUEUE_TIMEOUT
+from dockyard.saga.builder import Saga, compile_saga
 from dockyard.saga.definition import Activity, RetryPolicy, SagaPlan, Step
-from dockyard.saga.executor import FLUSH_INTERVAL_SECONDS, REJOIN_DELAY_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
-from dockyard.saga.log import ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, StoredSaga
-from dockyard.saga.log_entries import AnyLogEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
-from dockyard.saga.state_machine import SagaState
-from dockyard.saga.step_invoker import ActivityAttempt
-from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore, single_member_cluster
+from dockyard.saga.log import (
+    ENDED,
+    PARKED,
+    RUNNING,
+    AppendResult,
+    LogAppendRequest,
+    LogRecord,
+    Room,
+    SagaInstance,
+    StoredSaga,
+)
+from dockyard.saga.log_entries import (
+    AnyLogEntry,
+    CancelRequested,
+    Ended,
+    Resumed,
+    Started,
+    StepDone,
+    Suspended,
+    TakenOver,
+    UndoDecided,
+)
+from dockyard.saga.scheduler import REJOIN_DELAY_SECONDS, RETRY_SECONDS, SagaScheduler
+from dockyard.saga.state_machine import SagaState, fold, is_urgent
+from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
+from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
 from tests.simulation.fake_local_committer import MemoryLocalCommitter
@@ -28,7 +51,7 @@ from tests.simulation.fake_participant import (
     reliable_network,
     run_until_idle,
 )
-from tests.unit.saga.step_builders import pivot, remote, retriable, step
+from tests.unit.saga.step_builders import Request, pivot, remote, retriable, step
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
@@ -44,31 +67,35 @@ class GatedSagaLog:
         self.gate.set()
         self.failures: list[Exception] = []
 
-    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Sequence[AppendResult]:
         await self.gate.wait()
         if self.failures:
             raise self.failures.pop()
         return await self._log.write(appends)
 
-    async def wake_due(self, limit: int) -> Sequence[str]:
-        return await self._log.wake_due(limit)
+    async def find_runnable(
+        self, rooms: Mapping[str, Room], excluded_owners: Collection[int], excluded_ids: Collection[str]
+    ) -> Mapping[str, StoredSaga | None]:
+        found = await self._log.find_runnable(rooms, excluded_owners, excluded_ids)
+        await self.after_search(found)
+        return found
 
-    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        return await self._log.list_unfinished(after, limit, excluded_owners)
+    async def after_search(self, found: Collection[str]) -> None:
+        pass
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         return await self._log.load(saga_ids)
 
 
 @dataclass
-class ExecutorHarness:
-    """A test harness that holds a saga executor, a manual clock, and in-memory fakes of its dependencies."""
+class SchedulerHarness:
+    """A test harness that holds a saga scheduler, a manual clock, and in-memory fakes of its dependencies."""
 
     clock: ManualClock
     memory_log: MemorySagaLog
     log: GatedSagaLog
     shop: FakeParticipant
-    executor: SagaExecutor
+    scheduler: SagaScheduler
     stopped: list[tuple[str, SagaState]]
     committer: MemoryLocalCommitter
     leases: MemoryLeaseStore
@@ -77,18 +104,17 @@ class ExecutorHarness:
     def start(self, *saga_ids: str, saga: SagaPlan = CHECKOUT) -> None:
         instances = [self.instance(saga_id, saga) for saga_id in saga_ids]
         self.memory_log.start(instances)
-        self.executor.start(instances)
+        self.scheduler.offer(instances)
 
     def instance(self, saga_id: str, saga: SagaPlan = CHECKOUT) -> SagaInstance:
-        return SagaInstance(
-            saga_id,
-            saga.name,
-            saga.version,
-            {"order": saga_id},
-            "",
-            self.clock.now(),
-            owner_token=self.membership.token,
-        )
+        return SagaInstance(saga_id, saga.name, saga.version, {"order": saga_id}, "", self.clock.now())
+
+    async def leave(self, saga_id: str, *entries: AnyLogEntry, saga: SagaPlan = CHECKOUT) -> None:
+        """Store a saga as a replica has left it when it crashed."""
+        self.memory_log.start([self.instance(saga_id, saga)])
+        records = [LogRecord(seq, self.clock.now(), entry) for seq, entry in enumerate((Started(), *entries), 1)]
+        urgent = is_urgent(saga, fold(entries))
+        await self.memory_log.write([LogAppendRequest(saga_id, records, is_urgent=urgent)])
 
     async def load(self, saga_id: str) -> StoredSaga:
         return (await self.memory_log.load([saga_id]))[saga_id]
@@ -101,28 +127,28 @@ class ExecutorHarness:
 
 
 @asynccontextmanager
-async def running_executor(
+async def running_scheduler(
     *,
     network: SimulatedNetwork = reliable_network,
     rejected_steps: Collection[tuple[str, str]] = (),
     sagas: Sequence[SagaPlan] = SAGAS,
     memory_log: MemorySagaLog | None = None,
     in_flight_max: int = 100,
-    setup: Callable[[ExecutorHarness], None] = lambda _: None,
+    setup: Callable[[SchedulerHarness], None] = lambda _: None,
     local_commit: bool = False,
     leases: MemoryLeaseStore | None = None,
-) -> AsyncIterator[ExecutorHarness]:
+) -> AsyncIterator[SchedulerHarness]:
     clock = ManualClock()
-    inner_log = memory_log or MemorySagaLog()
+    inner_log = memory_log or MemorySagaLog(clock)
     log = GatedSagaLog(inner_log)
     shop = FakeParticipant(network, frozenset(rejected_steps))
     committer = MemoryLocalCommitter(inner_log, shop)
     stopped: list[tuple[str, SagaState]] = []
     leases = leases or MemoryLeaseStore(clock)
     membership = ClusterMembership(leases, clock)
-    executor = SagaExecutor(
+    scheduler = SagaScheduler(
         sagas,
-        {"shop": shop},
+        StepInvoker({"shop": shop}, clock),
         log,
         membership,
         clock,
@@ -130,17 +156,17 @@ async def running_executor(
         on_stop=lambda instance, state: stopped.append((instance.saga_id, state)),
         committer=committer if local_commit else None,
     )
-    harness = ExecutorHarness(clock, inner_log, log, shop, executor, stopped, committer, leases, membership)
+    harness = SchedulerHarness(clock, inner_log, log, shop, scheduler, stopped, committer, leases, membership)
     setup(harness)
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(executor.run())
+        running = group.create_task(scheduler.run())
         await run_until_idle()
         yield harness
         running.cancel()
 
 
 async def test_completed_saga_logs_every_step() -> None:
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         harness.start("o1")
         await run_until_idle()
         steps = ["StepDone", "StepDone", "PivotDecided", "StepDone", "StepDone"]
@@ -150,65 +176,40 @@ async def test_completed_saga_logs_every_step() -> None:
         assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
 
 
-async def test_pivot_waits_for_a_durable_write_but_other_steps_do_not() -> None:
-    async with running_executor() as harness:
-        harness.log.gate.clear()
+@pytest.mark.parametrize("rejected_steps", [[], [("o1", "confirm")]], ids=["completed", "compensated"])
+async def test_every_entry_is_durable_before_the_next_step_begins(rejected_steps: list[tuple[str, str]]) -> None:
+    last_entries: list[str] = []
+
+    async def network(_: Activity, attempt: ActivityAttempt, deliver: DeliverCommandCallback) -> Any:
+        last = (await harness.entries("o1"))[-1]
+        last_entries.append(f"{last.wire_name} {getattr(last, 'step', '')}".strip())
+        return await deliver()
+
+    async with running_scheduler(network=network, rejected_steps=rejected_steps) as harness:
         harness.start("o1")
         await run_until_idle()
-        assert harness.shop.calls == ["o1 deduct.do", "o1 charge.do"]
-        assert await harness.entry_types("o1") == []
-        harness.log.gate.set()
-        await run_until_idle()
-        assert "o1 confirm.do" in harness.shop.calls
 
-
-async def test_compensation_starts_only_after_its_decision_is_durable() -> None:
-    async with running_executor(rejected_steps=[("o1", "charge")]) as harness:
-        harness.log.gate.clear()
-        harness.start("o1")
-        await run_until_idle()
-        assert harness.shop.calls == ["o1 deduct.do", "o1 charge.do"]
-        harness.log.gate.set()
-        await run_until_idle()
-        assert harness.shop.calls[-1] == "o1 deduct.undo"
-        assert (await harness.entry_types("o1"))[:4] == ["Started", "StepDone", "StepRejected", "UndoDecided"]
+    rest = ["UndoDecided confirm", "UndoDone charge"] if rejected_steps else ["StepDone confirm"]
+    assert last_entries == ["Started", "StepDone deduct", "PivotDecided confirm", *rest]
 
 
 async def test_stop_hook_runs_only_after_the_end_is_durable() -> None:
-    single_step = SagaPlan("checkout", (step("deduct"),))
-    async with running_executor(sagas=[single_step]) as harness:
-        harness.log.gate.clear()
-        harness.start("o1", saga=single_step)
+    async with running_scheduler() as harness:
+        proceed = harness.shop.pause("notify.do")
+        harness.start("o1")
         await run_until_idle()
-        assert harness.shop.calls == ["o1 deduct.do"] and harness.stopped == []
+        harness.log.gate.clear()
+        proceed.set()
+        await run_until_idle()
+        assert harness.stopped == []
         harness.log.gate.set()
         await run_until_idle()
         assert [saga_id for saga_id, _ in harness.stopped] == ["o1"]
 
 
-async def test_slow_saga_entries_are_flushed_periodically() -> None:
-    async with running_executor() as harness:
-        harness.shop.pause("charge.do")
-        harness.start("o1")
-        await run_until_idle()
-        assert await harness.entry_types("o1") == []
-        await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
-        assert await harness.entry_types("o1") == ["Started", "StepDone"]
-
-
-async def test_periodic_flush_skips_recently_started_sagas() -> None:
-    async with running_executor() as harness:
-        harness.shop.pause("charge.do")
-        harness.start("slow")
-        await advance_time(harness.clock, 0.8 * FLUSH_INTERVAL_SECONDS)
-        harness.start("new")
-        await advance_time(harness.clock, 0.6 * FLUSH_INTERVAL_SECONDS)
-        assert (await harness.entry_types("slow"), await harness.entry_types("new")) == (["Started", "StepDone"], [])
-
-
 async def test_timed_out_step_is_retried_then_compensated() -> None:
     saga = SagaPlan("checkout", (step("deduct"), replace(step("charge"), do=remote("charge", 0.001))))
-    async with running_executor(sagas=[saga]) as harness:
+    async with running_scheduler(sagas=[saga]) as harness:
         harness.shop.pause("charge.do")
         harness.start("o1", saga=saga)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
@@ -224,7 +225,7 @@ async def test_timed_out_step_is_retried_then_compensated() -> None:
 async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
     slow = Step("deduct", remote("deduct", 5), remote("restock"), retry=RetryPolicy(3, 10.0, 60.0))
     saga = SagaPlan("checkout", (slow,))
-    async with running_executor(sagas=[saga]) as harness:
+    async with running_scheduler(sagas=[saga]) as harness:
         harness.shop.errors["deduct.do"] = UnavailableError("closed")
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 9.9, tick_seconds=0.3)
@@ -238,7 +239,7 @@ async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
 
 async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
     saga = SagaPlan("checkout", (step("deduct"), step("charge")), outage_wait_seconds=100)
-    async with running_executor(sagas=[saga]) as harness:
+    async with running_scheduler(sagas=[saga]) as harness:
         harness.shop.errors |= dict.fromkeys(("o1 charge.do", "o2 charge.do"), UnavailableError("closed"))
         harness.start("o1", "o2", saga=saga)
         await advance_time(harness.clock, 90, tick_seconds=0.5)
@@ -264,14 +265,14 @@ async def test_first_failure_after_an_outage_is_retried(outage_seconds: float) -
                 raise errors.pop()
         return await deliver()
 
-    async with running_executor(network=network, sagas=[saga]) as harness:
+    async with running_scheduler(network=network, sagas=[saga]) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, outage_seconds + 15, tick_seconds=0.5)
         assert ([state.outcome for _, state in harness.stopped], errors) == (["completed"], [])
 
 
 async def test_compensation_gets_a_fresh_deadline() -> None:
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         harness.shop.errors["deduct.do"] = UnavailableError("closed")
         harness.start("o1")
         await advance_time(harness.clock, 3)
@@ -283,7 +284,7 @@ async def test_compensation_gets_a_fresh_deadline() -> None:
 
 
 async def test_participant_bug_fails_only_its_own_saga() -> None:
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         harness.shop.errors["bad deduct.do"] = KeyError("a bug")
         harness.start("bad", "good")
         await advance_time(harness.clock, 2)
@@ -303,7 +304,7 @@ async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
         return SampleStepResult(7) if attempt.step == "deduct" else object()
 
     saga = SagaPlan("checkout", (step("deduct"), step("charge", attempts=1)))
-    async with running_executor(network=network, sagas=[saga]) as harness:
+    async with running_scheduler(network=network, sagas=[saga]) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 1)
         assert [state.results for _, state in harness.stopped] == [{"deduct": {"lot": 7}}]
@@ -313,10 +314,10 @@ async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
 
 async def test_steps_of_a_group_run_concurrently_and_the_log_shows_the_finished_ones() -> None:
     both = SagaPlan("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
-    async with running_executor(sagas=[both]) as harness:
+    async with running_scheduler(sagas=[both]) as harness:
         proceed = harness.shop.pause("deduct.do")
         harness.start("o1", saga=both)
-        await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
+        await run_until_idle()
         assert [entry.step for entry in await harness.entries("o1") if isinstance(entry, StepDone)] == ["hold"]
         proceed.set()
         await run_until_idle()
@@ -324,13 +325,13 @@ async def test_steps_of_a_group_run_concurrently_and_the_log_shows_the_finished_
 
 
 async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         proceed = harness.shop.pause("charge.do")
         harness.start("o1")
         await run_until_idle()
-        harness.executor.request_cancel("o1", "changed my mind")
-        harness.executor.request_cancel("o1", "duplicate request")
-        harness.executor.request_cancel("o2", "unknown saga")
+        harness.scheduler.request_cancel("o1", "changed my mind")
+        harness.scheduler.request_cancel("o1", "duplicate request")
+        harness.scheduler.request_cancel("o2", "unknown saga")
         proceed.set()
         await run_until_idle()
         assert harness.stopped[0][1].undo == UndoDecided("confirm", "cancel-requested", "changed my mind")
@@ -347,7 +348,7 @@ async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
     ids=lambda error: error.code,
 )
 async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: DockyardError) -> None:
-    async with running_executor(rejected_steps=[("o2", "charge")]) as harness:
+    async with running_scheduler(rejected_steps=[("o2", "charge")]) as harness:
         harness.shop.errors |= dict.fromkeys(("notify.do", "deduct.undo"), error)
         harness.start("o1", "o2")
         await advance_time(harness.clock, 200)
@@ -369,7 +370,7 @@ async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
             raise InDoubtError("no response", code="grpc-deadline-exceeded")
         return await deliver()
 
-    async with running_executor(network=network) as harness:
+    async with running_scheduler(network=network) as harness:
         # Sleeps on the manual clock, not in real time.
         clock_sleep = harness.clock.sleep
         harness.start("odd")
@@ -381,10 +382,10 @@ async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
 
 
 async def test_failure_after_the_pivot_parks_the_saga_until_it_is_resumed() -> None:
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         harness.shop.errors["notify.do"] = InDoubtError("unexpected response", code="bad-response")
         harness.start("o1")
-        await advance_time(harness.clock, 1 + 2 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(harness.clock, 1 + 2 * RETRY_SECONDS)
         parked = await harness.load("o1")
         ((_, state),) = harness.stopped
         assert (parked.status, state.parked) == (
@@ -394,74 +395,70 @@ async def test_failure_after_the_pivot_parks_the_saga_until_it_is_resumed() -> N
         harness.shop.errors.clear()
         record = LogRecord(parked.records[-1].seq + 1, harness.clock.now(), Resumed("ops", "fixed"))
         await harness.memory_log.write([LogAppendRequest("o1", [record])])
-        await harness.executor.resume("o1")
+        harness.scheduler.poll_soon()
         await run_until_idle()
         assert (await harness.load("o1")).status == ENDED
         assert harness.shop.active_effects("o1", "notify") == 1
 
 
-async def test_executor_without_a_lease_resumes_nothing() -> None:
-    memory_log = MemorySagaLog()
-    executor = SagaExecutor(
-        SAGAS, {"shop": FakeParticipant()}, memory_log, single_member_cluster(ManualClock()), ManualClock()
-    )
-    memory_log.start([SagaInstance("o1", "checkout", 1, {}, "", ManualClock().now())])
-    await executor.resume("o1")
-    assert (await memory_log.load(["o1"]))["o1"].records == []
+@pytest.mark.parametrize(("mode", "seconds"), [(ExecutionMode.IMMEDIATE, 600), (ExecutionMode.RESERVE, 15)])
+async def test_attempts_that_only_waited_in_a_queue_count_after_a_time_limit(mode: ExecutionMode, seconds: int) -> None:
+    declared = Saga("checkout", input=Request, retry=RetryPolicy(2, 5, 5))
+    declared.step(remote("deduct").action, lambda run: Request())
+    compiled = compile_saga(declared if mode is ExecutionMode.IMMEDIATE else declared.as_tcc()).plan
+    saga = replace(CHECKOUT, queue_wait_seconds=compiled.queue_wait_seconds)
+    async with running_scheduler(sagas=[saga]) as harness:
+        harness.shop.errors["charge.do"] = OverloadedError("busy", code=QUEUE_TIMEOUT)
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, seconds - 1, tick_seconds=1)
+        assert await harness.entry_types("o1") == ["Started", "StepDone", "StepFailed"]
+        await advance_time(harness.clock, 15, tick_seconds=1)
+        assert [state.outcome for _, state in harness.stopped] == ["compensated"]
+        assert "o1 charge.undo" not in harness.shop.calls
 
 
-async def test_sagas_over_the_in_flight_limit_are_started_by_a_sweep() -> None:
-    async with running_executor(in_flight_max=2) as harness:
-        harness.start(*(f"o{number}" for number in range(7)))
-        await run_until_idle()
-        assert len(harness.stopped) == 2
-        await advance_time(harness.clock, 4 * SWEEP_INTERVAL_SECONDS)
-        assert len(harness.stopped) == 7
-        assert all(harness.shop.action_counts[f"o{number}", "notify"] == 1 for number in range(7))
-
-
-async def test_sagas_over_the_concurrency_limit_wait_before_the_first_step() -> None:
-    limited = replace(CHECKOUT, concurrency_max=2)
-    async with running_executor(sagas=[limited]) as harness:
+@pytest.mark.parametrize("limit", ["concurrency_max", "in_flight_max"])
+async def test_sagas_over_the_limit_of_their_kind_are_rows_and_delay_no_other_kind(limit: str) -> None:
+    limited = replace(CHECKOUT, concurrency_max=2 if limit == "concurrency_max" else 100)
+    other = SagaPlan("signup", (pivot("register"),))
+    async with running_scheduler(sagas=[limited, other], in_flight_max=2 if limit == "in_flight_max" else 3) as harness:
         proceed = harness.shop.pause("deduct.do")
-        harness.start(*(f"o{number}" for number in range(5)), saga=limited)
-        await run_until_idle()
-        assert harness.shop.calls == ["o0 deduct.do", "o1 deduct.do"]
-        harness.executor.request_cancel("o4", "changed my mind")
+        saga_ids = [f"o{number}" for number in range(7)]
+        harness.start(*saga_ids[:-1], saga=limited)
+        harness.start("s1", saga=other)
+        await advance_time(harness.clock, 1)
+        assert (list(harness.scheduler.drivers), await harness.entries("o2")) == (["o0", "o1"], [])
         proceed.set()
-        await advance_time(harness.clock, SWEEP_INTERVAL_SECONDS)
-        outcomes = {saga_id: state.outcome for saga_id, state in harness.stopped}
-        assert outcomes == {
-            "o0": "completed",
-            "o1": "completed",
-            "o2": "completed",
-            "o3": "completed",
-            "o4": "compensated",
-        }
+        await run_until_idle(10)
+        harness.start(saga_ids[-1], saga=limited)
+        await run_until_idle(500)
+        assert [saga_id for saga_id, _ in harness.stopped] == ["s1", *saga_ids], "each starts as soon as there is room"
+        assert "TakenOver" not in await harness.entry_types("o2")
 
 
-async def test_recovered_saga_in_progress_bypasses_the_concurrency_limit() -> None:
-    limited = replace(CHECKOUT, concurrency_max=1)
-    async with running_executor(sagas=[limited]) as harness:
-        proceed = harness.shop.pause("slow deduct.do")
-        harness.start("slow", "next", saga=limited)
-        await run_until_idle()
-        harness.memory_log.start([harness.instance("not started", limited), harness.instance("in progress", limited)])
-        records = (LogRecord(1, harness.clock.now(), Started()), LogRecord(2, harness.clock.now(), StepDone("deduct")))
-        await harness.memory_log.write([LogAppendRequest("in progress", records)])
-        await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
-        assert [saga_id for saga_id, _ in harness.stopped] == ["in progress"]
-        proceed.set()
-        await advance_time(harness.clock, SWEEP_INTERVAL_SECONDS)
-        assert len(harness.stopped) == 4
+async def test_only_a_saga_that_has_a_hold_or_must_compensate_skips_its_turn() -> None:
+    plain = replace(CHECKOUT, concurrency_max=1)
+    holds = (replace(step("deduct"), resource="stock"), pivot("confirm"))
+    holding = SagaPlan("holding", holds, concurrency_max=1, mode=ExecutionMode.RESERVE)
+    async with running_scheduler(sagas=[plain, holding]) as harness:
+        for saga in (plain, holding):
+            harness.shop.pause(f"slow-{saga.name} deduct.do")
+            harness.start(f"slow-{saga.name}", f"new-{saga.name}", saga=saga)
+        harness.start("aborted", saga=plain)
+        harness.memory_log.abort("aborted", CancelRequested("changed my mind"))
+        await harness.leave("interrupted", StepDone("deduct"), saga=plain)
+        await harness.leave("compensating", StepDone("deduct"), UndoDecided("charge", "no", ""), saga=plain)
+        await harness.leave("held", saga=holding)
+        await harness.leave("asleep before its hold", Suspended(harness.clock.now()), saga=holding)
+        await advance_time(harness.clock, 2)
+        assert {saga_id for saga_id, _ in harness.stopped} == {"aborted", "compensating", "held"}
 
 
 async def test_takeover_is_durable_before_any_command_is_sent() -> None:
-    def simulate_earlier_crash(harness: ExecutorHarness) -> None:
-        harness.memory_log.start([harness.instance("o1")])
+    async with running_scheduler() as harness:
         harness.log.gate.clear()
-
-    async with running_executor(setup=simulate_earlier_crash) as harness:
+        await harness.leave("o1")
+        await advance_time(harness.clock, 1)
         assert harness.shop.calls == []
         harness.log.gate.set()
         await run_until_idle()
@@ -469,74 +466,65 @@ async def test_takeover_is_durable_before_any_command_is_sent() -> None:
         assert (await harness.entry_types("o1"))[:3] == ["Started", "TakenOver", "StepDone"]
 
 
-async def test_a_saga_that_ends_while_the_sweep_reads_is_not_run_again() -> None:
-    class SlowLoadingSagaLog(GatedSagaLog):
-        async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
-            stored = await super().load(saga_ids)
-            if "o1" in saga_ids:
-                harness.executor.start([harness.instance("o1")])
-                await run_until_idle(200)
-            return stored
+async def test_a_saga_that_ends_while_the_query_runs_is_not_run_again() -> None:
+    async def run_meanwhile(found: Collection[str]) -> None:
+        if found:
+            harness.scheduler.offer([harness.instance("o1")])
+            await run_until_idle(200)
+            harness.clock.advance(0.001)
 
-    memory_log = MemorySagaLog()
-    async with running_executor(memory_log=memory_log) as harness:
-        harness.executor._log = SlowLoadingSagaLog(memory_log)
-        memory_log.start([harness.instance("o1")])
-        await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
+    async with running_scheduler() as harness:
+        harness.log.after_search = run_meanwhile  # type: ignore[method-assign]
+        harness.memory_log.start([harness.instance("o1")])
+        await advance_time(harness.clock, 2 * RETRY_SECONDS)
         assert len(harness.stopped) == 1
         assert harness.shop.calls.count("o1 deduct.do") == 1
 
 
 async def test_saga_runs_on_the_version_that_it_started_with_or_waits_for_it() -> None:
     newer, unknown = SagaPlan("checkout", (step("deduct"),), version=2), replace(CHECKOUT, version=3)
-    async with running_executor(sagas=[CHECKOUT, newer]) as harness:
-        for saga in (unknown, newer, CHECKOUT):
-            harness.start(f"v{saga.version}", saga=saga)
-        await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
+    async with running_scheduler(sagas=[CHECKOUT, newer]) as harness:
+        harness.memory_log.start([harness.instance(f"v{saga.version}", saga) for saga in (unknown, newer, CHECKOUT)])
+        await advance_time(harness.clock, 2 * RETRY_SECONDS)
         assert {saga_id: len(state.results) for saga_id, state in harness.stopped} == {"v1": 4, "v2": 1}
         assert (await harness.load("v3")).status == RUNNING
 
 
 async def test_turn_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
-    async with running_executor() as harness:
+    async with running_scheduler() as harness:
         proceed = harness.shop.pause("charge.do")
         harness.start("o1")
         await run_until_idle()
-        now = harness.clock.now()
-        rival_entries: list[AnyLogEntry] = [
-            Started(),
-            TakenOver("rival"),
-            UndoDecided("deduct", "unavailable", "closed"),
-        ]
-        records = [LogRecord(seq, now, entry) for seq, entry in enumerate(rival_entries, 1)]
-        assert await harness.memory_log.write([LogAppendRequest("o1", records)]) == set()
+        rival_entries: list[AnyLogEntry] = [TakenOver("rival"), UndoDecided("deduct", "unavailable", "closed")]
+        records = [LogRecord(seq, harness.clock.now(), entry) for seq, entry in enumerate(rival_entries, 3)]
+        await harness.memory_log.write([LogAppendRequest("o1", records)])
         proceed.set()
         await run_until_idle()
         assert "o1 confirm.do" not in harness.shop.calls
-        await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(harness.clock, 2 * RETRY_SECONDS)
         assert harness.stopped[-1][1].outcome == "compensated"
         assert harness.shop.active_effects("o1", "deduct") == harness.shop.active_effects("o1", "charge") == 0
 
 
-async def test_saga_is_recovered_by_a_sweep_after_a_failed_log_write() -> None:
+async def test_saga_is_taken_over_after_a_failed_log_write() -> None:
     for failure in (
         UnavailableError("database unavailable"),
         InDoubtError("connection lost during commit"),
         ConflictError("no"),
         ValueError("a bug"),
     ):
-        async with running_executor() as harness:
+        async with running_scheduler() as harness:
             harness.log.failures.append(failure)
             harness.start("o1")
             await run_until_idle()
             assert harness.stopped == [] and "o1 confirm.do" not in harness.shop.calls
-            await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
+            await advance_time(harness.clock, 2 * RETRY_SECONDS)
             assert harness.stopped[0][1].outcome == "completed"
             assert harness.shop.action_counts["o1", "charge"] == 1
 
 
-async def test_executor_pauses_while_it_has_no_lease() -> None:
-    async with running_executor() as harness:
+async def test_replica_pauses_while_it_has_no_lease() -> None:
+    async with running_scheduler() as harness:
         harness.shop.pause("charge.do")
         harness.start("o1")
         await run_until_idle()
@@ -547,31 +535,31 @@ async def test_executor_pauses_while_it_has_no_lease() -> None:
         await run_until_idle()
         assert len(harness.shop.calls) == calls
         harness.leases.is_unavailable = False
-        await advance_time(harness.clock, REJOIN_DELAY_SECONDS + 2 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(harness.clock, REJOIN_DELAY_SECONDS + 2 * RETRY_SECONDS)
         assert {"o1 charge.do", "o2 charge.do"} <= set(harness.shop.calls[calls:])
 
 
-async def test_drain_flushes_entries_and_another_executor_resumes() -> None:
+async def test_another_replica_continues_after_a_drain() -> None:
     memory_log = MemorySagaLog()
-    async with running_executor(
+    async with running_scheduler(
         memory_log=memory_log,
     ) as harness:
         harness.shop.pause("charge.do")
         harness.start("o1")
         await run_until_idle()
-    await harness.executor.drain()
+    await harness.scheduler.drain()
     assert await harness.entries("o1") == [Started(), StepDone("deduct", {"done": "deduct"})]
-    async with running_executor(memory_log=memory_log) as harness:
+    async with running_scheduler(memory_log=memory_log) as harness:
         assert harness.stopped[0][1].outcome == "completed"
         assert (await harness.entries("o1"))[-1] == Ended("completed")
 
 
 async def test_saga_started_during_lease_loss_is_recovered_later() -> None:
-    """Check that a saga that is started while the executor loses its lease is recovered and finished later.
+    """Check that a saga that is started while the replica loses its lease is recovered and finished later.
 
     `start` must not raise, because its caller has already committed the saga.
     """
-    harnesses: list[ExecutorHarness] = []
+    harnesses: list[SchedulerHarness] = []
     late: list[str] = []
 
     async def start_another_when_stopped(_: Activity, attempt: ActivityAttempt, deliver: DeliverCommandCallback) -> Any:
@@ -587,12 +575,12 @@ async def test_saga_started_during_lease_loss_is_recovered_later() -> None:
                 raise
         return await deliver()
 
-    async with running_executor(network=start_another_when_stopped, setup=harnesses.append) as harness:
+    async with running_scheduler(network=start_another_when_stopped, setup=harnesses.append) as harness:
         harness.start("o1")
         await run_until_idle()
         harness.leases.is_unavailable = True
         await advance_time(harness.clock, LEASE_TTL_SECONDS + 1)
         assert late == ["o2"]
         harness.leases.is_unavailable = False
-        await advance_time(harness.clock, 3 * SWEEP_INTERVAL_SECONDS)
+        await advance_time(harness.clock, 3 * RETRY_SECONDS)
         assert {saga_id for saga_id, _ in harness.stopped} == {"o1", "o2"}

@@ -1,0 +1,113 @@
+"""The start of a saga without a transaction of the application, for `Coordinator.run`.
+
+One statement stores the sagas and the idempotency records of many requests. A record is like that of a command whose
+result is the saga's id.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from sqlalchemy import text
+
+from dockyard.core.context import ServiceContext, commit_failpoints
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.batch_sql import bytea_arrays, text_arrays
+from dockyard.errors import UnavailableError
+from dockyard.execution.fingerprints import Fingerprint, fingerprint_of, with_http_digest
+from dockyard.execution.results import StoredResult, key_reused_error
+from dockyard.participant.commands import key_transaction_id, load_key_results
+from dockyard.participant.retention import KeyPurge, start_key_purge
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.failpoints import failpoint
+from dockyard.runtime.request_metadata import callers_key, report_command
+from dockyard.saga.log import SagaInstance
+from dockyard.saga.postgres_log import INSERT_NEW_SAGAS, NEW_SAGA_PARAMETERS, saga_columns
+from dockyard.validation import TRANSACTION_ID
+
+# Inserts the sagas that have no key, or whose key is new. The keys are sorted, so that two replicas cannot deadlock.
+START_SAGAS = text(
+    f"""
+    WITH request AS (
+        SELECT * FROM unnest(:saga_ids, :keys, :steps, :fingerprints, :results)
+            AS request (saga_id, key, step, fingerprint, result)
+    ), claimed AS (
+        INSERT INTO dockyard.barrier (transaction_id, step, operation, fingerprint, result, inserted_by)
+        SELECT key, step, 'do', fingerprint, result, 'do' FROM request WHERE key <> '' ORDER BY key, step
+        ON CONFLICT DO NOTHING RETURNING result
+    ) {INSERT_NEW_SAGAS}
+     WHERE saga_id IN (SELECT saga_id FROM request WHERE key = '' OR result IN (SELECT result FROM claimed))
+    RETURNING saga_id
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*NEW_SAGA_PARAMETERS, *text_arrays("keys", "steps"), *bytea_arrays("fingerprints", "results"))
+SELECT_UNFINISHED = text(
+    "SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) AND status <> 'ended'"
+).bindparams(*text_arrays("saga_ids"))
+
+
+class _Start(NamedTuple):
+    instance: SagaInstance
+    key_id: str = ""
+    fingerprint: Fingerprint = Fingerprint()
+
+
+class DirectStarter:
+    """The queue of a replica's direct starts. Create it at startup, with the names of the service's sagas."""
+
+    def __init__(self, context: ServiceContext, kinds: Iterable[str]) -> None:
+        self._context = context
+        self._batcher = Batcher("saga starts", self._insert)
+        context.on_drain(self._batcher.drain)
+        context.get(start_key_purge)
+        context.get(KeyPurge).hooks.update(dict.fromkeys(map(_operation_of, kinds), _is_unfinished))
+
+    async def start(self, instance: SagaInstance, key: str | None, content: object, input_type: type) -> str:
+        """Store a saga unless the caller's key has started one, and return the id of the stored saga.
+
+        Raises:
+            IdempotencyKeyReusedError: If the key was used with other content.
+            UnavailableError: If nothing was stored.
+            InDoubtError: If the connection was lost during the statement.
+        """
+        request, operation, is_replay = _Start(instance), _operation_of(instance.saga), False
+        if key is not None:
+            fingerprint = with_http_digest(fingerprint_of(content, declared=input_type), key, operation)
+            key = callers_key(key)
+            request = _Start(instance, TRANSACTION_ID.check("key", key_transaction_id(key)), fingerprint)
+        try:
+            is_replay = not await self._batcher.submit(request)
+        finally:
+            report_command(is_replay=is_replay)
+        if key is None or not is_replay:
+            return instance.saga_id
+        record = (await load_key_results(self._context, key)).get(operation)
+        if record is None or record.result.payload is None:
+            raise UnavailableError("the record of this idempotency key has just been purged; retry")
+        if not request.fingerprint.matches(record.fingerprint):
+            raise key_reused_error()
+        return record.result.payload.decode()
+
+    async def _insert(self, requests: Sequence[_Start]) -> list[bool]:
+        instances = [request.instance for request in requests]
+        values = {
+            **saga_columns(instances),
+            "keys": [request.key_id for request in requests],
+            "steps": [_operation_of(instance.saga) for instance in instances],
+            "fingerprints": [request.fingerprint.stored for request in requests],
+            "results": [StoredResult(instance.saga_id.encode()).encode() for instance in instances],
+        }
+        before_commit, after_commit = commit_failpoints(self._context.name)
+        failpoint(before_commit)
+        inserted = set((await self._context.reserved_database.execute_write(START_SAGAS, values)).column())
+        failpoint(after_commit)
+        return [instance.saga_id in inserted for instance in instances]
+
+
+def _operation_of(kind: str) -> str:
+    """Return the name under which the keys of a kind of saga are recorded. No command's default name has a colon."""
+    return f"saga:{kind}"
+
+
+async def _is_unfinished(unit: UnitOfWork, results: Sequence[bytes]) -> list[bool]:
+    saga_ids = [result.decode() for result in results]
+    unfinished = set((await unit.connection.execute(SELECT_UNFINISHED, {"saga_ids": saga_ids})).column())
+    return [saga_id in unfinished for saga_id in saga_ids]

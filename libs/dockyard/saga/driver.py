@@ -1,0 +1,326 @@
+"""The loop that drives one saga: ask the state machine what is next, do it, and log the result.
+
+One rule makes recovery safe: every log entry is durable before the next step begins. A crash therefore repeats at most
+the steps that were in flight. Orchestrated sagas, TCC and two-phase commit all run on this loop.
+
+`dockyard.saga.state_machine` decides, `dockyard.saga.writer` writes the log, and `dockyard.saga.scheduler` finds the
+sagas to drive. See docs/coordination.md.
+"""
+
+import asyncio
+import zlib
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import reduce
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from dockyard.errors import DockyardError
+from dockyard.execution.barrier import Operation
+from dockyard.runtime.clock import Clock
+from dockyard.saga.definition import Activity, SagaPlan, Step
+from dockyard.saga.log import PARKED, LogAppendRequest, LogConflictError, LogRecord, SagaInstance, StoredSaga
+from dockyard.saga.log_entries import (
+    AnyLogEntry,
+    CancelRequested,
+    Ended,
+    PivotDecided,
+    Started,
+    StepDone,
+    StepFailed,
+    TakenOver,
+    UndoDone,
+    UndoFailed,
+    WokeUp,
+)
+from dockyard.saga.selection import apply_saga_id, apply_selections
+from dockyard.saga.state_machine import (
+    DoStepInstruction,
+    ExecutorInstruction,
+    SagaPhase,
+    SagaState,
+    SelectInstruction,
+    UndoStepInstruction,
+    WriteLogInstruction,
+    apply,
+    apply_outage_wait,
+    fold,
+    is_urgent,
+    next_instructions,
+)
+from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
+from dockyard.saga.tracing import SagaSpanRecorder
+from dockyard.saga.writer import LogWriter, write_failpoints
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+
+log = get_logger(__name__)
+
+
+class LocalStepCommitter(Protocol):
+    """The interface that executes a saga step in the same database transaction as its log entries.
+
+    A pivot normally needs three commits (the decision, the effect and the result), so that recovery never compensates a
+    saga whose pivot was applied. In a single transaction a crash leaves all three or none. A saga's last compensation
+    commits together with the saga's end in the same way.
+    """
+
+    @property
+    def participant(self) -> str:
+        """The name of the saga participant that shares the saga log's database."""
+        ...
+
+    async def commit(self, activity: Activity, attempt: ActivityAttempt, log_append: LogAppendRequest) -> None:
+        """Perform an activity, and append the log entries in the same transaction if it succeeds.
+
+        Raises:
+            Exception: If the activity failed, the log refused the entries, or the commit is in doubt.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Replica:
+    """The components that the drivers in one process share.
+
+    Attributes:
+        name: Identifies the process in the entries with which it claims a saga.
+        invoker: Attempts steps.
+        writer: Makes entries durable.
+        committer: Commits a step together with its log entries, if both are in the same database.
+        clock: The source of time and delays.
+        on_stop: Called when a saga has ended, waits or is parked, after that entry is durable.
+    """
+
+    name: str
+    invoker: StepInvoker
+    writer: LogWriter
+    committer: LocalStepCommitter | None
+    clock: Clock
+    on_stop: Callable[[SagaInstance, SagaState], None]
+
+
+class SagaDriver:
+    """One turn of a saga: from its claim until it ends, waits or is parked, or until this process loses it.
+
+    Args:
+        replica: The components of this process.
+        plan: The definition that the saga started with.
+        stored: The saga as it was found.
+        token: This process's fencing token, which the log checks on every write.
+    """
+
+    def __init__(self, replica: Replica, plan: SagaPlan, stored: StoredSaga, token: int) -> None:
+        self._replica = replica
+        self._stored = stored
+        self._token = token
+        self._instance = stored.instance
+        self._plan = self._declared_plan = apply_saga_id(plan, stored.instance.saga_id)
+        self._state = SagaState()
+        self._records = list(stored.records)
+        self._saved_count = len(self._records)
+        self._saving = asyncio.Lock()
+        self._cancel = stored.abort
+        self._has_tried_local_commit = False
+        self._started_at = replica.clock.monotonic()
+        self._trace = SagaSpanRecorder(stored.instance, plan.mode)
+
+    async def _drive(self) -> None:
+        while (instructions := self._next_instructions()) or self._unsaved:
+            if self._unsaved and (not instructions or self._has_effect(instructions[0])):
+                await self._save()
+            elif local_commit := self._plan_local_commit(instructions):
+                await self._commit_locally(*local_commit)
+            elif isinstance(first := instructions[0], WriteLogInstruction):
+                self._append(first.entry)
+            elif isinstance(first, SelectInstruction):
+                self._append(self._replica.invoker.select(self._instance, self._plan, self._state, first.step))
+            elif len(instructions) == 1:
+                await self._attempt(first)
+            else:
+                async with asyncio.TaskGroup() as group:
+                    for instruction in instructions:
+                        group.create_task(self._attempt_and_save(instruction))
+
+    async def run(self) -> None:
+        """Claim the saga and drive it. After an error, its log is all that the next turn needs.
+
+        Raises:
+            LogConflictError: If another process has claimed the saga. In an `ExceptionGroup` during parallel steps.
+            DockyardError: If the log could not be written.
+        """
+        self._restore()
+        with self._trace.turn_span(self._token, self._stored.records, is_waiting=self._state.is_waiting):
+            self._claim()
+            await self._drive()
+            self._report_stop()
+
+    @property
+    def is_cancellable(self) -> bool:
+        """True if the saga is before its pivot, and is neither compensating nor already cancelled."""
+        return self._state.phase is SagaPhase.RUNNING and self._cancel is None
+
+    def request_cancel(self, cancel: CancelRequested) -> None:
+        """Make the saga compensate after the steps in flight, unless its pivot may have been applied."""
+        self._cancel = self._cancel or cancel
+
+    def _restore(self) -> None:
+        entries = [record.entry for record in self._records]
+        self._state, self._plan = fold(entries), apply_selections(self._declared_plan, entries)
+
+    def _claim(self) -> None:
+        """Append the entry that makes this process the owner. If two processes try, the log accepts one."""
+        name = self._replica.name
+        if not self._records:
+            self._append(Started())
+        elif self._state.is_waiting:
+            self._instance = replace(self._instance, woke_at=self._replica.clock.now())
+            self._append(WokeUp(name))
+        else:
+            log.info("saga taken over", extra={"saga_id": self._instance.saga_id, "entries": len(self._records)})
+            self._append(TakenOver(name))
+
+    def _next_instructions(self) -> Sequence[ExecutorInstruction]:
+        state = self._state
+        if self._cancel and state.cancel is None and state.phase in {SagaPhase.RUNNING, SagaPhase.COMMITTING}:
+            self._append(self._cancel)
+        return next_instructions(self._plan, self._state)
+
+    def _has_effect(self, instruction: ExecutorInstruction) -> bool:
+        """Return whether an instruction begins a step. A step without a handler, such as a decision, is only logged."""
+        match instruction:
+            case DoStepInstruction(step=name) | WriteLogInstruction(entry=PivotDecided(step=name)):
+                step = self._plan.step(name)
+                begins = isinstance(instruction, DoStepInstruction) or self._is_local(step, Operation.DO)
+                return begins and not step.is_log_only
+        return isinstance(instruction, UndoStepInstruction)
+
+    async def _attempt(self, instruction: ExecutorInstruction) -> None:
+        """Attempt a step's action or compensation once, after its backoff delay, and append the outcome.
+
+        A failure that does not change the state is dropped, so the log does not grow during an outage.
+        """
+        assert isinstance(instruction, DoStepInstruction | UndoStepInstruction)
+        state, step, clock = self._state, self._plan.step(instruction.step), self._replica.clock
+        if instruction.delay_seconds > 0:
+            jitter = _jitter_factor(self._instance.saga_id) if state.step_state(step.name).unreachable else 1
+            await clock.sleep(instruction.delay_seconds * jitter)
+        operation = Operation.DO if isinstance(instruction, DoStepInstruction) else Operation.UNDO
+        is_remote = not self._is_local(step, operation)
+        with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
+            entry = await self._replica.invoker.attempt(self._instance, self._plan, state, instruction)
+        entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
+        if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
+            self._append(entry)
+
+    async def _attempt_and_save(self, instruction: ExecutorInstruction) -> None:
+        await self._attempt(instruction)
+        await self._save()
+
+    def _append(self, entry: AnyLogEntry) -> None:
+        self._state, self._plan = apply(self._state, entry), apply_selections(self._plan, (entry,))
+        self._trace.record(entry)
+        self._records.append(LogRecord(len(self._records) + 1, self._replica.clock.now(), entry))
+
+    @property
+    def _unsaved(self) -> list[LogRecord]:
+        return self._records[self._saved_count :]
+
+    async def _save(self) -> None:
+        """Make the appended entries durable. If they include the decision and an abort came first, take that back."""
+        async with self._saving:
+            if not (records := self._unsaved):
+                return
+            decision = next((record for record in records if self._is_decision(record.entry)), None)
+            urgent = is_urgent(self._plan, self._state)
+            request = LogAppendRequest(self._instance.saga_id, records, self._token, decision is not None, urgent)
+            if (abort := await self._replica.writer.append(request)) is None:
+                self._saved_count += len(records)
+                return
+            assert decision is not None
+            del self._records[decision.seq - 1 :]
+            self._restore()
+            self._cancel = abort
+
+    def _is_decision(self, entry: AnyLogEntry) -> bool:
+        return isinstance(entry, PivotDecided | StepDone) and entry.step == self._plan.log_only_decision
+
+    def _is_local(self, step: Step, operation: Operation) -> bool:
+        """Return whether a step writes to the database that holds the saga log."""
+        committer = self._replica.committer
+        return committer is not None and step.activity_for(operation).participant == committer.participant
+
+    def _plan_local_commit(
+        self, instructions: Sequence[ExecutorInstruction]
+    ) -> tuple[Step, Operation, list[AnyLogEntry]] | None:
+        """Return the next step, its operation and its log entries if one database transaction can commit them all.
+
+        Only the pivot and the last compensation qualify, and a turn attempts at most one such commit.
+        """
+        entries: list[AnyLogEntry]
+        match instructions:
+            case [WriteLogInstruction(entry=PivotDecided(step=name) as decision)] if not self._is_decision(decision):
+                operation, entries = Operation.DO, [decision, StepDone(name, {})]
+            case [UndoStepInstruction(step=name)]:
+                operation, entries = Operation.UNDO, [UndoDone(name, {})]
+            case _:
+                return None
+        if self._has_tried_local_commit or not self._is_local(step := self._plan.step(name), operation):
+            return None
+        match next_instructions(self._plan, reduce(apply, entries, self._state)):
+            case [WriteLogInstruction(entry=Ended() as end)]:
+                return step, operation, [*entries, end]
+        return (step, operation, entries) if operation is Operation.DO else None
+
+    async def _commit_locally(self, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]) -> None:
+        """Execute a step and write its log entries in one database transaction.
+
+        After a failure the step runs as an ordinary command, which reports the error and counts its attempts. If it has
+        committed nevertheless, the next write conflicts with its entries, and the next turn finds them.
+        """
+        replica, saga_id = self._replica, self._instance.saga_id
+        assert replica.committer is not None
+        self._has_tried_local_commit = True
+        replica.writer.check_lease(self._token)
+        records = [
+            LogRecord(seq, replica.clock.now(), entry) for seq, entry in enumerate(entries, self._saved_count + 1)
+        ]
+        attempt = replica.invoker.new_attempt(self._instance, self._plan, self._state, step, operation, 1)
+        request = LogAppendRequest(saga_id, records, self._token)
+        try:
+            with (
+                suppress(DockyardError, LogConflictError),
+                write_failpoints(records, f"call:{step.name}.{operation}"),
+            ):
+                with self._trace.attempt_span(step, operation, 1, is_remote=False):
+                    await replica.committer.commit(step.activity_for(operation), attempt, request)
+                for entry in entries:
+                    self._append(entry)
+                self._saved_count = len(self._records)
+        except Exception as error:  # noqa: BLE001  # A handler may raise anything.
+            extra = {"saga_id": saga_id, "step": step.name, "error": repr(error)}
+            log.warning("saga step failed to commit with its log entries; retrying it alone", extra=extra)
+
+    def _report_stop(self) -> None:
+        state = self._state
+        extra = {"saga_id": self._instance.saga_id, "saga": self._plan.name}
+        if state.is_waiting:
+            until = min(step.until for step in state.pending)
+            log.info("saga suspended", extra={**extra, "until": until.isoformat()})
+        else:
+            extra["outcome"] = state.outcome or PARKED
+            if state.undo is not None:
+                extra |= {"code": state.undo.code, "step": state.undo.step}
+            if state.parked is not None:
+                log.error("saga parked", extra={**extra, "reason": state.parked})
+            else:
+                log.info("saga ended", extra=extra)
+            metrics.SAGAS_FINISHED.labels(self._plan.name, extra["outcome"]).inc()
+        self._replica.on_stop(self._instance, state)
+
+
+def _jitter_factor(saga_id: str) -> float:
+    """Return a factor from 0.5 to 1 that spreads out the retries of sagas that wait for the same participant."""
+    return 0.5 + zlib.crc32(saga_id.encode()) / 2**33

@@ -1,0 +1,230 @@
+"""The one way into a replica: it claims runnable sagas while it has room for their kind.
+
+A saga is runnable if it is new, if its wait has ended, if an operator has resumed it, or if its owner has failed. Until
+a replica has room, it is only a row. Each kind of saga (its name) has its own limit, so no kind delays another. An
+urgent saga, which has a hold or must compensate, does not wait for that limit.
+
+The query only finds candidates. The claim is the driver's first log entry, and if two replicas write one, the log
+accepts the first. See docs/coordination.md and docs/replicas.md.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextvars import Context
+
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.runtime.clock import Clock, IdGenerator
+from dockyard.saga.definition import SagaPlan
+from dockyard.saga.driver import LocalStepCommitter, Replica, SagaDriver
+from dockyard.saga.log import PARKED, RUNNING, LogConflictError, Room, SagaInstance, SagaLog, StoredSaga
+from dockyard.saga.log_entries import CANCEL_REQUESTED, CancelRequested
+from dockyard.saga.state_machine import COMPENSATED, COMPLETED, SagaState
+from dockyard.saga.step_invoker import StepInvoker
+from dockyard.saga.writer import LogWriter
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+
+# The number of sagas of one kind that a process runs at once, including urgent ones. Each takes about 10 KiB.
+IN_FLIGHT_MAX = 2000
+POLL_INTERVAL_SECONDS = 0.5
+# How long a replica leaves a saga alone after it has failed to decode or to drive it.
+RETRY_SECONDS = 2.0
+# An owner that joined after this replica last renewed its lease counts as alive for this long.
+NEW_OWNER_SECONDS = 6.0
+REJOIN_DELAY_SECONDS = 1.0
+
+log = get_logger(__name__)
+
+
+class SagaScheduler:
+    """The scheduler of one replica's sagas. Run `run` as a background task. Any number of replicas may share a log.
+
+    Args:
+        sagas: Every saga definition, including older versions that may still have unfinished instances.
+        invoker: Attempts the steps.
+        saga_log: The durable store of sagas and their entries.
+        membership: Provides this process's lease and fencing token, and the list of live replicas.
+        clock: The source of time and delays.
+        in_flight_max: The most sagas of one kind that this process runs at once, whatever their `concurrency_max`.
+        on_stop: Called when a saga has ended, waits or is parked, after that entry is durable.
+        can_run: Returns False for a stored saga that this process should leave to another replica for now.
+        committer: Commits a step together with its log entries, if both are in the same database.
+    """
+
+    def __init__(  # noqa: PLR0913  (independent keyword-only options)
+        self,
+        sagas: Sequence[SagaPlan],
+        invoker: StepInvoker,
+        saga_log: SagaLog,
+        membership: ClusterMembership,
+        clock: Clock,
+        *,
+        in_flight_max: int = IN_FLIGHT_MAX,
+        on_stop: Callable[[SagaInstance, SagaState], None] = lambda instance, state: None,
+        can_run: Callable[[StoredSaga], bool] = lambda stored: True,
+        committer: LocalStepCommitter | None = None,
+    ) -> None:
+        for saga in sagas:
+            for outcome in (COMPLETED, COMPENSATED, PARKED):
+                metrics.SAGAS_FINISHED.labels(saga.name, outcome)
+        self._plans = {(saga.name, saga.version): saga for saga in sagas}
+        # The versions of a saga share the limit of the newest.
+        self._limits = {
+            name: min(plan.concurrency_max, in_flight_max) for (name, _), plan in sorted(self._plans.items())
+        }
+        self._in_flight_max = in_flight_max
+        writer = LogWriter(saga_log, membership, clock, in_flight_max * max(len(self._limits), 1))
+        self._replica = Replica(IdGenerator(clock).new("run"), invoker, writer, committer, clock, on_stop)
+        self._log = saga_log
+        self._membership = membership
+        self._clock = clock
+        self._can_run = can_run
+        self._group: asyncio.TaskGroup | None = None
+        self._drivers: dict[str, SagaDriver] = {}
+        self._counts: Counter[str] = Counter()
+        # The kinds that may have sagas waiting for their turn.
+        self._backlogged: set[str] = set()
+        self._skipped_until: dict[str, float] = {}
+        self._new_owners_until: dict[int, float] = {}
+        self._should_poll = asyncio.Event()
+
+    async def run(self) -> None:
+        """Join the cluster of replicas and run sagas until cancelled, joining again whenever the lease is lost."""
+        while True:
+            try:
+                await self._membership.join()
+                await self._run_as_member()
+            except* (UnavailableError, InDoubtError) as errors:
+                log.warning("saga scheduler paused; rejoining the cluster", extra={"error": str(errors.exceptions[0])})
+            await self._clock.sleep(REJOIN_DELAY_SECONDS)
+
+    async def drain(self) -> None:
+        """Finish the log write in flight and release the lease, so that other replicas take over the sagas."""
+        await self._replica.writer.drain()
+        await self._membership.leave()
+
+    def offer(self, instances: Sequence[SagaInstance]) -> None:
+        """Run sagas that this process has just stored, without the query, unless they must wait for their turn."""
+        for instance in instances:
+            if instance.saga in self._backlogged or not self._room(instance.saga).ordinary:
+                self._backlogged.add(instance.saga)
+                self._poll_if_room(instance.saga)
+            else:
+                self._start(StoredSaga(instance, RUNNING, ()))
+
+    def poll_soon(self) -> None:
+        """Look for runnable sagas now, because a committed transaction has made one runnable."""
+        self._should_poll.set()
+
+    @property
+    def drivers(self) -> Mapping[str, SagaDriver]:
+        """The sagas that this process is running, by id."""
+        return self._drivers
+
+    def request_cancel(self, saga_id: str, reason: str, code: str = CANCEL_REQUESTED) -> None:
+        """Make a saga compensate if this process is running it, unless its pivot may have been applied."""
+        if driver := self._drivers.get(saga_id):
+            driver.request_cancel(CancelRequested(reason, code))
+
+    async def _run_as_member(self) -> None:
+        """Run sagas until the lease is lost, which raises `UnavailableError` inside an `ExceptionGroup`."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                self._group = group
+                group.create_task(self._poll_when_asked())
+                group.create_task(self._ask_periodically())
+                try:
+                    await self._membership.keep_alive()
+                finally:
+                    self._group = None
+        finally:
+            self._drivers.clear()
+            self._counts.clear()
+
+    async def _ask_periodically(self) -> None:
+        while True:
+            self.poll_soon()
+            await self._clock.sleep(POLL_INTERVAL_SECONDS)
+
+    async def _poll_when_asked(self) -> None:
+        while True:
+            await self._should_poll.wait()
+            self._should_poll.clear()
+            try:
+                await self._poll()
+            except (UnavailableError, InDoubtError) as error:
+                log.warning("search for runnable sagas failed", extra={"error": error.message})
+                await self._clock.sleep(RETRY_SECONDS)
+
+    async def _poll(self) -> None:
+        """Start as many runnable sagas as there is room for, the longest due first."""
+        now = self._clock.monotonic()
+        self._skipped_until = {saga_id: until for saga_id, until in self._skipped_until.items() if until > now}
+        rooms = {kind: self._room(kind) for kind in self._limits}
+        found = await self._log.find_runnable(rooms, self._other_owners(), [*self._drivers, *self._skipped_until])
+        counts = Counter(stored.instance.saga for stored in found.values() if stored and not stored.is_urgent)
+        self._backlogged = {kind for kind, room in rooms.items() if counts[kind] >= room.ordinary}
+        for saga_id, stored in found.items():
+            if stored is None or _key(stored.instance) not in self._plans or not self._can_run(stored):
+                self._skipped_until[saga_id] = now + RETRY_SECONDS
+            elif not self._is_alive(stored.instance.owner_token):
+                self._start(stored)
+
+    def _room(self, kind: str) -> Room:
+        count = self._counts[kind]
+        return Room(max(self._limits[kind] - count, 0), self._in_flight_max - count)
+
+    def _poll_if_room(self, kind: str) -> None:
+        if kind in self._backlogged and self._room(kind).ordinary:
+            self.poll_soon()
+
+    def _other_owners(self) -> Collection[int]:
+        """Return the fencing tokens of the other replicas that count as alive."""
+        highest = self._membership.highest_token
+        self._new_owners_until = {token: until for token, until in self._new_owners_until.items() if token > highest}
+        return [*self._membership.peer_tokens, *filter(self._is_alive, self._new_owners_until)]
+
+    def _is_alive(self, token: int) -> bool:
+        """Return whether a token belongs to another replica that counts as alive."""
+        if token <= self._membership.highest_token:
+            return token in self._membership.peer_tokens
+        now = self._clock.monotonic()
+        return now < self._new_owners_until.setdefault(token, now + NEW_OWNER_SECONDS)
+
+    def _start(self, stored: StoredSaga) -> None:
+        instance, token = stored.instance, self._membership.token
+        plan, room = self._plans[_key(instance)], self._room(instance.saga)
+        if not (room.urgent if stored.is_urgent else room.ordinary):
+            self._backlogged.add(instance.saga)
+        elif self._group is not None and token and instance.saga_id not in self._drivers:
+            driver = self._drivers[instance.saga_id] = SagaDriver(self._replica, plan, stored, token)
+            self._counts[instance.saga] += 1
+            metrics.SAGAS_RUNNING.set(len(self._drivers))
+            # A turn after a crash has none of the request's context variables, so the first one must not have them.
+            self._group.create_task(self._drive(driver, instance), context=Context())
+
+    async def _drive(self, driver: SagaDriver, instance: SagaInstance) -> None:
+        """Run one turn of a saga. An error stops only this saga, which stays runnable."""
+        extra = {"saga_id": instance.saga_id, "saga": instance.saga}
+        try:
+            await driver.run()
+        except* Exception as errors:  # The outermost loop of one saga: a bug here must not stop the other sagas.
+            self._skipped_until[instance.saga_id] = self._clock.monotonic() + RETRY_SECONDS
+            match errors.exceptions[0]:
+                case LogConflictError():
+                    log.info("saga left to its new owner", extra=extra)
+                case DockyardError(message=message):
+                    log.warning("saga stopped; a replica will take it over", extra={**extra, "error": message})
+                case _:
+                    log.exception("saga failed unexpectedly; a replica will take it over", extra=extra)
+        finally:
+            del self._drivers[instance.saga_id]
+            self._counts[instance.saga] -= 1
+            metrics.SAGAS_RUNNING.set(len(self._drivers))
+            self._poll_if_room(instance.saga)
+
+
+def _key(instance: SagaInstance) -> tuple[str, int]:
+    return instance.saga, instance.version

@@ -1,0 +1,104 @@
+"""The writer of the saga log, which appends the entries of many sagas with one statement (group commit).
+
+It runs no application code and never waits for a locked row, so one saga cannot delay another's write.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.runtime.batching import Batcher
+from dockyard.runtime.clock import Clock
+from dockyard.runtime.failpoints import failpoint
+from dockyard.saga.definition import Condition, Items, SagaPlan
+from dockyard.saga.log import LogAppendRequest, LogConflictError, LogRecord, SagaLog, Verdict, row_locked_error
+from dockyard.saga.log_entries import CancelRequested
+from dockyard.saga.step_invoker import activity_failpoints
+from dockyard.telemetry import metrics
+
+# While another transaction has locked a saga's row, its write is repeated at this interval, up to this many times.
+LOCKED_RETRY_SECONDS, LOCKED_ATTEMPTS_MAX = 0.05, 200
+
+# The log writes that have failpoints. "entries" matches every write, regardless of its entry types.
+WRITES = ("entries", "TakenOver", "PivotDecided", "UndoDecided", "Parked", "Ended")
+WAIT_WRITES = ("Suspended", "WokeUp")
+SELECTION_WRITES = {Condition: "ConditionDecided", Items: "ItemsDecided"}
+
+# The reasons for a fenced write: the process noticed that its lease had expired, or the log rejected the write.
+LEASE_EXPIRED, TAKEN_OVER = "lease-expired", "taken-over"
+
+
+class LogWriter:
+    """The queue of a process's appends. Those that arrive during one statement share the next.
+
+    Args:
+        saga_log: The durable store of sagas and their entries.
+        membership: Provides this process's current fencing token.
+        clock: The source of delays.
+        queue_size_max: The number of sagas that may run at once. Each has at most one append in the queue.
+    """
+
+    def __init__(self, saga_log: SagaLog, membership: ClusterMembership, clock: Clock, queue_size_max: int) -> None:
+        for reason in (LEASE_EXPIRED, TAKEN_OVER):
+            metrics.SAGA_WRITES_FENCED.labels(reason)
+        self._membership = membership
+        self._clock = clock
+        self._batcher = Batcher(
+            "saga log", saga_log.write, queue_size_max=queue_size_max, key=lambda request: request.saga_id
+        )
+
+    async def append(self, request: LogAppendRequest) -> CancelRequested | None:
+        """Append records to a saga's log, and return None once they are durable.
+
+        If the request decides to commit and an abort came first, this writes nothing and returns the abort.
+
+        Raises:
+            LogConflictError: If the lease has expired, or another process has written to the log.
+            UnavailableError: If nothing was written, for example because the saga's row stayed locked.
+            InDoubtError: If the connection was lost during the write.
+        """
+        for _ in range(LOCKED_ATTEMPTS_MAX):
+            self.check_lease(request.owner_token)
+            with write_failpoints(request.records):
+                verdict = await self._batcher.submit(request)
+            if verdict is Verdict.CONFLICT:
+                if not request.is_claim:
+                    metrics.SAGA_WRITES_FENCED.labels(TAKEN_OVER).inc()
+                raise LogConflictError(request.saga_id)
+            if verdict is not Verdict.LOCKED:
+                return verdict if isinstance(verdict, CancelRequested) else None
+            await self._clock.sleep(LOCKED_RETRY_SECONDS)
+        raise row_locked_error()
+
+    def check_lease(self, token: int) -> None:
+        """Raise `LogConflictError` if the lease of a token has expired, so that another replica may own its sagas."""
+        if token != self._membership.token:
+            metrics.SAGA_WRITES_FENCED.labels(LEASE_EXPIRED).inc()
+            raise LogConflictError(LEASE_EXPIRED)
+
+    async def drain(self) -> None:
+        """Stop accepting appends, and wait for the statement in flight."""
+        await self._batcher.drain()
+
+
+@contextmanager
+def write_failpoints(records: Sequence[LogRecord], *others: str) -> Iterator[None]:
+    """Pass the failpoints (fault injection hooks) before and after a block that writes records."""
+    points = [*(f"write:{record.entry.wire_name}" for record in records), *others, "write:entries"]
+    for point in points:
+        failpoint(f"saga.before-{point}")
+    yield
+    for point in points:
+        failpoint(f"saga.after-{point}")
+
+
+def selection_writes(saga: SagaPlan) -> list[str]:
+    """Return the types of the log entries that store a saga's conditions and item lists."""
+    return sorted({SELECTION_WRITES[type(step.selector)] for step in saga.steps if step.selector})
+
+
+def saga_failpoints(saga: SagaPlan) -> tuple[str, ...]:
+    """Return the names of a saga's failpoints, around each activity and log write."""
+    writes = (*WRITES, *WAIT_WRITES, *selection_writes(saga))
+    points = (f"saga.{when}-write:{write}" for write in writes for when in ("before", "after"))
+    return (*activity_failpoints(saga), *points)
