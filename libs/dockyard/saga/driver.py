@@ -137,6 +137,7 @@ class SagaDriver:
                 self._append(first.entry)
             elif isinstance(first, SelectInstruction):
                 self._append(self._replica.invoker.select(self._instance, self._plan, self._state, first.step))
+                await self._save()  # The write that ends a saga erases only the items of earlier writes.
             elif len(instructions) == 1:
                 await self._attempt(first)
             else:

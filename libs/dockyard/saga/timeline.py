@@ -205,9 +205,11 @@ def describe_state(state: SagaState) -> str:
 
 def describe_wait_since(saga: SagaPlan, stored: StoredSaga, state: SagaState) -> str:
     """Describe what a saga is waiting for and since when, or return an empty string if it has ended."""
+    if not stored.records:
+        return f"its turn: a replica runs at most {saga.concurrency_max} sagas of this kind at once"
     waits = list_waits(stored, state)
     blocker, colon, reason = _describe_wait(saga, state, waits).partition(": ")
-    has_start = blocker and stored.records and not waits  # For a wait, the deadline matters more.
+    has_start = blocker and not waits  # For a wait, the deadline matters more.
     since = f" since {last_progress_at(stored).isoformat(timespec='milliseconds')}" if has_start else ""
     return f"{blocker}{since}{colon}{reason}"
 

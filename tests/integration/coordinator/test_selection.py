@@ -178,3 +178,15 @@ async def test_skipped_step_is_not_compensated_and_a_failing_condition_compensat
 
     assert failure
     assert (failure.code, calls) == ("request-failed", ["kept", "undo kept"])
+
+
+async def test_items_are_erased_if_the_saga_ends_before_it_sends_one(settings: ServiceSettings) -> None:
+    saga = new_saga(sensitive=["passport"])
+    with saga.parallel():
+        for name, items_max in (("rooms", 2), ("too-many", 1)):
+            saga.for_each(RESERVE_ROOM, each_stay, key=repr, items_max=items_max, name=name)
+    async with Loans(saga).running(settings) as loans:
+        assert (await loans.wait(await loans.start(Application(nights=(1, 2))))).state == "compensated"
+
+        requests = "SELECT entry->'requests' FROM dockyard.saga_log WHERE entry->>'type' = 'ItemsDecided'"
+        assert await loans.query(requests) == [None]

@@ -130,7 +130,7 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
 @pytest.mark.parametrize(
     ("entries", "state", "expected_wait"),
     [
-        ((), "running", "deduct (attempt 1) and hold (attempt 1)"),
+        ((), "running", "its turn: a replica runs at most 100 sagas of this kind at once"),
         ((Started(),), "running", "deduct (attempt 1) and hold (attempt 1) since 2026-03-01T12:00:01.000+00:00"),
         (
             (Started(), StepDone("hold"), StepFailed("deduct", 1, FaultKind.UNAVAILABLE, "closed")),
