@@ -29,6 +29,7 @@ class ClusterMembership:
     Attributes:
         highest_token: The highest fencing token seen, whether or not its replica is alive. A replica with a higher
             token joined after this replica's last renewal.
+        ttl_seconds: The duration of a lease. The list of live replicas is never older while the lease is held.
         changed: An event that is set when the set of live replicas changes.
     """
 
@@ -39,6 +40,7 @@ class ClusterMembership:
         self._lease = Lease(0, 0.0, 0.0)
         self._live_tokens: frozenset[int] = frozenset()
         self.highest_token = 0
+        self.ttl_seconds = store.ttl_seconds
         self._ring = HashRing(())
         self.changed = asyncio.Event()
         metrics.FENCING_TOKEN.set_function(lambda: self.token)

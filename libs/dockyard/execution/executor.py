@@ -31,8 +31,10 @@ TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[Out
 GROUP_SIZE_MAX = 128
 # How long an invocation may wait for its turn before it fails with a retryable error.
 QUEUE_SECONDS_MAX = 5.0
-# The code of that error if the invocation never began, and so has not waited for a locked row either.
+# The code of that error, unless the invocation has waited for a locked row.
 QUEUE_TIMEOUT = "queue-timeout"
+# After that time, how often the caller checks whether a running invocation has been queued again.
+RECHECK_SECONDS = 0.1
 
 log = get_logger(__name__)
 
@@ -61,11 +63,12 @@ class KeyedLocks:
 
 @dataclass(slots=True, eq=False)
 class _Ticket(Generic[ItemT]):
-    """A submitted invocation. While `is_queued`, it has had no effect and can be withdrawn."""
+    """A submitted invocation. It `is_queued` until it has a connection, and can be withdrawn until then."""
 
     item: ItemT
     is_queued: bool = True
-    has_begun: bool = False
+    is_withdrawn: bool = False
+    has_met_lock: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,15 +164,14 @@ class Executor(Generic[ItemT, OutcomeT]):
         task.add_done_callback(self._tasks.discard)
         try:
             await asyncio.wait([task], timeout=min(wait_seconds, caller_seconds / 2))
-            if not task.done() and ticket.has_begun and ticket.is_queued:
-                await asyncio.wait([task], timeout=start_by - MONOTONIC())
-            while not task.done() and not ticket.is_queued:
-                await asyncio.wait([task], timeout=wait_seconds)
+            while not task.done() and (not ticket.is_queued or (ticket.has_met_lock and MONOTONIC() < start_by)):
+                await asyncio.wait([task], timeout=RECHECK_SECONDS)
         finally:
             if ticket.is_queued:
+                ticket.is_withdrawn = True
                 task.cancel()
         if not task.done():
-            problem, code = ("waits for a locked row", "") if ticket.has_begun else ("is busy", QUEUE_TIMEOUT)
+            problem, code = ("waits for a locked row", "") if ticket.has_met_lock else ("is busy", QUEUE_TIMEOUT)
             raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
         finished = task.result()
         if finished.error is not None:
@@ -192,11 +194,10 @@ class Executor(Generic[ItemT, OutcomeT]):
     async def _run_group(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT] | None]:
         """Run invocations in one transaction. If it certainly did not commit, return None for each."""
         settings, outcomes = self._context.settings, None
-        _set_queued(tickets, is_queued=False)
         try:
             async with self._context.unit(wait_for_locks=False) as unit:
                 unit.group_seconds_max = settings.group_commit_timeout_seconds + settings.breakpoint_seconds
-                outcomes = await self._body(unit, [ticket.item for ticket in tickets])
+                outcomes = await self._begin(unit, tickets)
         except Exception as error:
             if outcomes is not None and isinstance(error, InDoubtError):
                 raise
@@ -204,23 +205,22 @@ class Executor(Generic[ItemT, OutcomeT]):
             metrics.GROUPS_FAILED.labels(self._name).inc()
             extra = {"handler": self._name, "invocations": len(tickets), "error": type(error).__name__}
             log.info("group commit failed; running each invocation alone", extra=extra)
-            _set_queued(tickets, is_queued=True)
+            for ticket in tickets:
+                ticket.is_queued = True
             return [None] * len(tickets)
-        return [_Finished(outcome) for outcome in outcomes]
+        return [_Finished(outcomes.get(ticket)) for ticket in tickets]
 
     async def _run_single(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT] | LockTimeoutError]:
-        _set_queued(tickets, is_queued=False)
         if not self._shares.first_attempts.locked() and not self._row_waiter_count:
             async with self._shares.first_attempts:
                 return [await self._run(tickets, wait_for_locks=True)]
         finished = await self._run(tickets, wait_for_locks=False)
         if not isinstance(finished.error, LockTimeoutError):
             return [finished]
-        _set_queued(tickets, is_queued=True)
+        tickets[0].is_queued = tickets[0].has_met_lock = True
         return [_name_locked_row(finished.error)]
 
     async def _run_row_waiter(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT]]:
-        _set_queued(tickets, is_queued=False)
         self._row_waiter_count += 1
         try:
             async with self._shares.row_waiters:
@@ -231,15 +231,18 @@ class Executor(Generic[ItemT, OutcomeT]):
     async def _run(self, tickets: Sequence[_Ticket[ItemT]], *, wait_for_locks: bool) -> _Finished[OutcomeT]:
         try:
             async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
-                (outcome,) = await self._body(unit, [ticket.item for ticket in tickets])
+                outcomes = await self._begin(unit, tickets)
         except Exception as error:  # noqa: BLE001  # `submit` raises it.
             return _Finished(error=error)
-        return _Finished(outcome)
+        return _Finished(outcomes.get(tickets[0]))
 
-
-def _set_queued(tickets: Sequence[_Ticket[Any]], *, is_queued: bool) -> None:
-    for ticket in tickets:
-        ticket.is_queued, ticket.has_begun = is_queued, True
+    async def _begin(self, unit: UnitOfWork, tickets: Sequence[_Ticket[ItemT]]) -> dict[_Ticket[ItemT], OutcomeT]:
+        """Run the invocations that were not withdrawn while they waited for the connection."""
+        begun = [ticket for ticket in tickets if not ticket.is_withdrawn]
+        for ticket in begun:
+            ticket.is_queued = False
+        outcomes = await self._body(unit, [ticket.item for ticket in begun]) if begun else ()
+        return dict(zip(begun, outcomes, strict=True))
 
 
 def _name_locked_row(error: LockTimeoutError) -> LockTimeoutError:

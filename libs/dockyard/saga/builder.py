@@ -243,7 +243,7 @@ class Saga(Generic[InputT]):
         group_commit: bool = False,
     ) -> None:
         self._declaration = Declaration(
-            Codec(input), tuple(sensitive), first_step, retry, completion_retry, group_commit
+            name, Codec(input), tuple(sensitive), first_step, retry, completion_retry, group_commit
         )
         limit = CONCURRENCY_MAX if concurrency_max is None else concurrency_max
         self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, limit, outage_wait_seconds)

@@ -54,6 +54,7 @@ PHASE_VERBS = {ExecutionMode.RESERVE: ("try", "cancel"), ExecutionMode.PREPARE: 
 class Declaration:
     """The steps and hooks of a saga, which its TCC and two-phase commit variants share."""
 
+    name: str
     input_codec: Codec[Any]
     sensitive: tuple[str, ...]
     first_step: str

@@ -123,7 +123,7 @@ class Coordinator:
             saga_input: The value that the steps get as `run.input`.
             key: The client's idempotency key. A later request from the same caller with the same key gets the status
                 of the first one's saga. Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, and until the saga has
-                ended. Without a key, every call starts a saga.
+                ended. Each saga has its own keys, which its variants share. Without a key, every call starts a saga.
             fingerprint: The content that must be equal in requests with one key, as for a command. Defaults to the
                 input.
             wait_seconds: How long to wait for the saga. Defaults to 5. With 0, this returns once the saga is stored.
@@ -172,7 +172,8 @@ class Coordinator:
         """Make a saga compensate, on whichever replica it runs, unless it has reached its pivot.
 
         The decision and the saga's `on_abort` function commit with `tx`. The pivot cannot commit at the same time. A
-        waiting saga stops waiting at once. A parked saga compensates only after an operator has resumed it.
+        waiting saga stops waiting at once. A parked saga compensates only after an operator has resumed it. A saga
+        whose first step is a pivot in another system can never be aborted, not even while it waits for its turn.
 
         Args:
             tx: The transaction that records the decision. It locks the saga until it ends.

@@ -4,7 +4,7 @@ One statement stores the sagas and the idempotency records of many requests. A r
 result is the saga's id.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from sqlalchemy import text
@@ -20,6 +20,7 @@ from dockyard.participant.retention import KeyPurge, start_key_purge
 from dockyard.runtime.batching import Batcher
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import callers_key, report_command
+from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.postgres_log import INSERT_NEW_SAGAS, NEW_SAGA_PARAMETERS, saga_columns
 from dockyard.validation import TRANSACTION_ID
@@ -47,20 +48,21 @@ SELECT_UNFINISHED = text(
 class _Start(NamedTuple):
     instance: SagaInstance
     key_id: str = ""
+    operation: str = ""
     fingerprint: Fingerprint = Fingerprint()
 
 
 class DirectStarter:
-    """The queue of a replica's direct starts. Create it at startup, with the names of the service's sagas."""
+    """The queue of a replica's direct starts. Create it at startup."""
 
-    def __init__(self, context: ServiceContext, kinds: Iterable[str]) -> None:
+    def __init__(self, context: ServiceContext, sagas: Collection[CompiledSaga]) -> None:
         self._context = context
         self._batcher = Batcher("saga starts", self._insert)
         context.on_drain(self._batcher.drain)
         context.get(start_key_purge)
-        context.get(KeyPurge).hooks.update(dict.fromkeys(map(_operation_of, kinds), _is_unfinished))
+        context.get(KeyPurge).hooks.update(dict.fromkeys(map(_operation_of, sagas), _is_unfinished))
 
-    async def start(self, instance: SagaInstance, key: str | None, content: object, input_type: type) -> str:
+    async def start(self, saga: CompiledSaga, instance: SagaInstance, key: str | None, content: object) -> str:
         """Store a saga unless the caller's key has started one, and return the id of the stored saga.
 
         Raises:
@@ -68,11 +70,11 @@ class DirectStarter:
             UnavailableError: If nothing was stored.
             InDoubtError: If the connection was lost during the statement.
         """
-        request, operation, is_replay = _Start(instance), _operation_of(instance.saga), False
+        request, operation, is_replay = _Start(instance), _operation_of(saga), False
         if key is not None:
-            fingerprint = with_http_digest(fingerprint_of(content, declared=input_type), key, operation)
+            fingerprint = with_http_digest(fingerprint_of(content, declared=saga.plan.input_codec.type), key, operation)
             key = callers_key(key)
-            request = _Start(instance, TRANSACTION_ID.check("key", key_transaction_id(key)), fingerprint)
+            request = _Start(instance, TRANSACTION_ID.check("key", key_transaction_id(key)), operation, fingerprint)
         try:
             is_replay = not await self._batcher.submit(request)
         finally:
@@ -91,7 +93,7 @@ class DirectStarter:
         values = {
             **saga_columns(instances),
             "keys": [request.key_id for request in requests],
-            "steps": [_operation_of(instance.saga) for instance in instances],
+            "steps": [request.operation for request in requests],
             "fingerprints": [request.fingerprint.stored for request in requests],
             "results": [StoredResult(instance.saga_id.encode()).encode() for instance in instances],
         }
@@ -102,9 +104,9 @@ class DirectStarter:
         return [instance.saga_id in inserted for instance in instances]
 
 
-def _operation_of(kind: str) -> str:
-    """Return the name under which the keys of a kind of saga are recorded. No command's default name has a colon."""
-    return f"saga:{kind}"
+def _operation_of(saga: CompiledSaga) -> str:
+    """Return the name under which a saga, its versions and its variants record their keys."""
+    return f"saga:{saga.declaration.name}"
 
 
 async def _is_unfinished(unit: UnitOfWork, results: Sequence[bytes]) -> list[bool]:

@@ -156,7 +156,6 @@ class CoordinatorRuntime:
         self.context = context
         self.declared = declared
         sagas = declared.sagas
-        self._kinds = sorted({name for name, _ in sagas})
         self.log = PostgresSagaLog(context.reserved_database, declared.runnable_keys)
         self._cohorts: set[CohortScheduler] = set()
         settings = context.settings
@@ -194,14 +193,17 @@ class CoordinatorRuntime:
             can_run=self._can_run,
             committer=local_steps,
         )
-        self._starter = DirectStarter(context, self._kinds)
+        self._starter = DirectStarter(context, sagas.values())
         self._add_tasks()
 
     def _add_tasks(self) -> None:
         context = self.context
         database, clock, settings = context.database, context.clock, context.settings
         purge = saga_purge(database, settings.transaction_history_retention_days, clock)
-        runnable = {"kinds": self._kinds, "runnable_keys": self.declared.runnable_keys}
+        runnable = {
+            "kinds": list({name for name, _ in self.declared.sagas}),
+            "runnable_keys": self.declared.runnable_keys,
+        }
         stall_monitor = BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS, runnable)
         context.add_task(self._run_scheduler)
         context.add_task(self.isolation.run)
@@ -260,7 +262,7 @@ class CoordinatorRuntime:
         """Store a new saga unless its key has started one, and wait for it. See `Coordinator.run`."""
         instance = self._new_instance(saga, saga_id, saga_input, current_traceparent(), self.context.clock.now())
         content = saga_input if fingerprint is None else fingerprint
-        started_id = await self._starter.start(instance, key, content, saga.declaration.input_codec.type)
+        started_id = await self._starter.start(saga, instance, key, content)
         if started_id == saga_id:
             self._run_new([instance], None)
             if seconds <= 0:

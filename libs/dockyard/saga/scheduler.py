@@ -29,10 +29,8 @@ from dockyard.telemetry.logs import get_logger
 # The number of sagas of one kind that a process runs at once, including urgent ones. Each takes about 10 KiB.
 IN_FLIGHT_MAX = 2000
 POLL_INTERVAL_SECONDS = 0.5
-# How long a replica leaves a saga alone after it has failed to decode or to drive it.
-RETRY_SECONDS = 2.0
-# An owner that joined after this replica last renewed its lease counts as alive for this long.
-NEW_OWNER_SECONDS = 6.0
+# A replica leaves a saga alone for this long after it has failed to drive it, or to decode it.
+RETRY_SECONDS, UNDECODABLE_SECONDS = 2.0, 10.0
 REJOIN_DELAY_SECONDS = 1.0
 
 log = get_logger(__name__)
@@ -168,7 +166,8 @@ class SagaScheduler:
         self._backlogged = {kind for kind, room in rooms.items() if counts[kind] >= room.ordinary}
         for saga_id, stored in found.items():
             if stored is None or _key(stored.instance) not in self._plans or not self._can_run(stored):
-                self._skipped_until[saga_id] = now + RETRY_SECONDS
+                self._skipped_until[saga_id] = now + UNDECODABLE_SECONDS
+                self.poll_soon()  # It may have hidden others.
             elif not self._is_alive(stored.instance.owner_token):
                 self._start(stored)
 
@@ -190,8 +189,9 @@ class SagaScheduler:
         """Return whether a token belongs to another replica that counts as alive."""
         if token <= self._membership.highest_token:
             return token in self._membership.peer_tokens
+        # It joined after this replica last renewed its lease. The next renewal lists it if it is alive.
         now = self._clock.monotonic()
-        return now < self._new_owners_until.setdefault(token, now + NEW_OWNER_SECONDS)
+        return now < self._new_owners_until.setdefault(token, now + self._membership.ttl_seconds)
 
     def _start(self, stored: StoredSaga) -> None:
         instance, token = stored.instance, self._membership.token

@@ -36,6 +36,8 @@ async def test_key_belongs_to_one_caller_and_one_request(trips: Trips) -> None:
 
     with pytest.raises(IdempotencyKeyReusedError):
         await run(trips, "k", nights=3)
+    with pytest.raises(IdempotencyKeyReusedError), use_request_metadata(RequestMetadata(caller=Caller("ada"))):
+        await trips.sagas.run(trips.tcc, TripRequest(3), key="k")
     assert (
         await trips.query("SELECT count(*) FROM dockyard.sagas")
         == [len({status.saga_id for status in statuses})]

@@ -73,21 +73,32 @@ def test_updates_of_one_row_with_different_values_wait_together() -> None:
     assert name_row(1, "alpha") == name_row(2, "alpha") != name_row(1, "beta")
 
 
+@pytest.mark.parametrize("waits_for", ["its handler", "a connection", "its handler after a failed group"])
 async def test_an_invocation_fails_when_it_has_waited_too_long_for_its_turn(
-    hotels_url: str, monkeypatch: pytest.MonkeyPatch
+    hotels_url: str, monkeypatch: pytest.MonkeyPatch, waits_for: str
 ) -> None:
-    service, gate = Service("hotels"), Gate()
-    slow = service.command(timeout_seconds=LONG)(gate.wait)
+    service, gate, finished = Service("hotels"), Gate(), []
+
+    async def book(tx: Transaction, rooms: Rooms) -> None:
+        if tx.unit.group_seconds_max:
+            raise RuntimeError("the group fails")
+        await gate.wait(tx, rooms)
+        finished.append(rooms.hotel)
+
+    slow = service.command(timeout_seconds=LONG, group_commit="group" in waits_for)(book)
+    other = service.command(name="other", timeout_seconds=LONG)(book)
+    # Two more invocations take the remaining connections.
+    running = [slow] * INVOCATIONS_PER_HANDLER + [other] * 2 * (waits_for == "a connection")
 
     async with run_service(service, hotels_url), asyncio.TaskGroup() as group:
-        for _ in range(INVOCATIONS_PER_HANDLER):
-            group.create_task(slow(Rooms()))
-        await gate.until_reached(INVOCATIONS_PER_HANDLER)
+        for command in running:
+            group.create_task(command(Rooms()))
+        await gate.until_reached(len(running))
         monkeypatch.setattr(executor, "QUEUE_SECONDS_MAX", 0.05)
-        outcomes = await together(slow(Rooms()))
+        outcomes = await together(running[-1](Rooms("late")))
         gate.opened.set()
 
-    assert list(map(describe, outcomes)) == ["queue-timeout"]
+    assert (list(map(describe, outcomes)), set(finished)) == (["queue-timeout"], {"alpha"})
 
 
 async def test_only_attempts_that_never_began_are_not_counted(hotels_url: str) -> None:

@@ -482,8 +482,9 @@ async def test_a_saga_that_ends_while_the_query_runs_is_not_run_again() -> None:
 
 
 async def test_saga_runs_on_the_version_that_it_started_with_or_waits_for_it() -> None:
-    newer, unknown = SagaPlan("checkout", (step("deduct"),), version=2), replace(CHECKOUT, version=3)
+    newer, unknown = SagaPlan("checkout", (step("deduct"),), version=2, concurrency_max=1), replace(CHECKOUT, version=3)
     async with running_scheduler(sagas=[CHECKOUT, newer]) as harness:
+        harness.memory_log.start([harness.instance(f"v3-{number}", unknown) for number in range(20)])
         harness.memory_log.start([harness.instance(f"v{saga.version}", saga) for saga in (unknown, newer, CHECKOUT)])
         await advance_time(harness.clock, 2 * RETRY_SECONDS)
         assert {saga_id: len(state.results) for saga_id, state in harness.stopped} == {"v1": 4, "v2": 1}

@@ -14,7 +14,7 @@ from dockyard.runtime.process_liveness import current_process_name
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import TakenOver
-from dockyard.saga.scheduler import NEW_OWNER_SECONDS, RETRY_SECONDS, SagaScheduler
+from dockyard.saga.scheduler import RETRY_SECONDS, SagaScheduler
 from dockyard.saga.step_invoker import StepInvoker
 from dockyard.telemetry import metrics
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
@@ -185,15 +185,15 @@ async def test_replica_does_not_take_sagas_from_a_replica_that_just_joined() -> 
     A replica discovers new peers when it renews its lease, but it may search for sagas before that.
     """
     async with running_cluster() as cluster:
+        cluster.leases.ttl_seconds = 60
         old = await cluster.start_replica()
         new = await cluster.start_replica()
         assert not old.membership.peer_tokens
         await cluster.start_sagas(new, *SAGA_IDS)
-        await old.scheduler._poll()
-        await run_until_idle()
+        await advance_time(cluster.clock, 10)
         assert Counter((await cluster.owner_tokens()).values()) == {new.membership.token: len(SAGA_IDS)}
         new.task.cancel()
-        await advance_time(cluster.clock, LEASE_TTL_SECONDS + NEW_OWNER_SECONDS + 2 * RETRY_SECONDS)
+        await advance_time(cluster.clock, 120, tick_seconds=1)
         assert Counter((await cluster.owner_tokens()).values()) == {old.membership.token: len(SAGA_IDS)}, (
             "the sagas of a replica that was never discovered must be taken over"
         )
