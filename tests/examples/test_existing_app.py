@@ -82,6 +82,7 @@ async def check_that_another_worker_finishes_the_saga(app: ExistingApp, database
     async with database.transaction():
         await database.execute(HOLD_BACK_SAGAS)
         app.request_loan("Dune", "ada").raise_for_status()
+        await until(lambda: database.fetchval(FIND_OWNER_PID))
         os.kill(int(await database.fetchval(FIND_OWNER_PID)), signal.SIGKILL)
 
     await until(lambda: database.fetch("SELECT FROM loans WHERE status = 'lent'"))

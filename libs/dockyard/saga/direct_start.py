@@ -45,7 +45,7 @@ SELECT_UNFINISHED = text(
 ).bindparams(*text_arrays("saga_ids"))
 
 
-class _Start(NamedTuple):
+class _StartRequest(NamedTuple):
     instance: SagaInstance
     key_id: str = ""
     operation: str = ""
@@ -70,11 +70,13 @@ class DirectStarter:
             UnavailableError: If nothing was stored.
             InDoubtError: If the connection was lost during the statement.
         """
-        request, operation, is_replay = _Start(instance), _operation_of(saga), False
+        request, operation, is_replay = _StartRequest(instance), _operation_of(saga), False
         if key is not None:
             fingerprint = with_http_digest(fingerprint_of(content, declared=saga.plan.input_codec.type), key, operation)
             key = callers_key(key)
-            request = _Start(instance, TRANSACTION_ID.check("key", key_transaction_id(key)), operation, fingerprint)
+            request = _StartRequest(
+                instance, TRANSACTION_ID.check("key", key_transaction_id(key)), operation, fingerprint
+            )
         try:
             is_replay = not await self._batcher.submit(request)
         finally:
@@ -88,7 +90,7 @@ class DirectStarter:
             raise key_reused_error()
         return record.result.payload.decode()
 
-    async def _insert(self, requests: Sequence[_Start]) -> list[bool]:
+    async def _insert(self, requests: Sequence[_StartRequest]) -> list[bool]:
         instances = [request.instance for request in requests]
         values = {
             **saga_columns(instances),

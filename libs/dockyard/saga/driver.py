@@ -82,7 +82,7 @@ class LocalStepCommitter(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Replica:
+class DriverContext:
     """The components that the drivers in one process share.
 
     Attributes:
@@ -106,14 +106,14 @@ class SagaDriver:
     """One turn of a saga: from its claim until it ends, waits or is parked, or until this process loses it.
 
     Args:
-        replica: The components of this process.
+        context: The components of this process.
         plan: The definition that the saga started with.
         stored: The saga as it was found.
         token: This process's fencing token, which the log checks on every write.
     """
 
-    def __init__(self, replica: Replica, plan: SagaPlan, stored: StoredSaga, token: int) -> None:
-        self._replica = replica
+    def __init__(self, context: DriverContext, plan: SagaPlan, stored: StoredSaga, token: int) -> None:
+        self._context = context
         self._stored = stored
         self._token = token
         self._instance = stored.instance
@@ -124,7 +124,7 @@ class SagaDriver:
         self._saving = asyncio.Lock()
         self._cancel = stored.abort
         self._has_tried_local_commit = False
-        self._started_at = replica.clock.monotonic()
+        self._started_at = context.clock.monotonic()
         self._trace = SagaSpanRecorder(stored.instance, plan.mode)
 
     async def _drive(self) -> None:
@@ -136,7 +136,7 @@ class SagaDriver:
             elif isinstance(first := instructions[0], WriteLogInstruction):
                 self._append(first.entry)
             elif isinstance(first, SelectInstruction):
-                self._append(self._replica.invoker.select(self._instance, self._plan, self._state, first.step))
+                self._append(self._context.invoker.select(self._instance, self._plan, self._state, first.step))
                 await self._save()  # The write that ends a saga erases only the items of earlier writes.
             elif len(instructions) == 1:
                 await self._attempt(first)
@@ -173,11 +173,11 @@ class SagaDriver:
 
     def _claim(self) -> None:
         """Append the entry that makes this process the owner. If two processes try, the log accepts one."""
-        name = self._replica.name
+        name = self._context.name
         if not self._records:
             self._append(Started())
         elif self._state.is_waiting:
-            self._instance = replace(self._instance, woke_at=self._replica.clock.now())
+            self._instance = replace(self._instance, woke_at=self._context.clock.now())
             self._append(WokeUp(name))
         else:
             log.info("saga taken over", extra={"saga_id": self._instance.saga_id, "entries": len(self._records)})
@@ -204,14 +204,14 @@ class SagaDriver:
         A failure that does not change the state is dropped, so the log does not grow during an outage.
         """
         assert isinstance(instruction, DoStepInstruction | UndoStepInstruction)
-        state, step, clock = self._state, self._plan.step(instruction.step), self._replica.clock
+        state, step, clock = self._state, self._plan.step(instruction.step), self._context.clock
         if instruction.delay_seconds > 0:
             jitter = _jitter_factor(self._instance.saga_id) if state.step_state(step.name).unreachable else 1
             await clock.sleep(instruction.delay_seconds * jitter)
         operation = Operation.DO if isinstance(instruction, DoStepInstruction) else Operation.UNDO
         is_remote = not self._is_local(step, operation)
         with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
-            entry = await self._replica.invoker.attempt(self._instance, self._plan, state, instruction)
+            entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
         entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
         if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
             self._append(entry)
@@ -223,7 +223,7 @@ class SagaDriver:
     def _append(self, entry: AnyLogEntry) -> None:
         self._state, self._plan = apply(self._state, entry), apply_selections(self._plan, (entry,))
         self._trace.record(entry)
-        self._records.append(LogRecord(len(self._records) + 1, self._replica.clock.now(), entry))
+        self._records.append(LogRecord(len(self._records) + 1, self._context.clock.now(), entry))
 
     @property
     def _unsaved(self) -> list[LogRecord]:
@@ -237,7 +237,7 @@ class SagaDriver:
             decision = next((record for record in records if self._is_decision(record.entry)), None)
             urgent = is_urgent(self._plan, self._state)
             request = LogAppendRequest(self._instance.saga_id, records, self._token, decision is not None, urgent)
-            if (abort := await self._replica.writer.append(request)) is None:
+            if (abort := await self._context.writer.append(request)) is None:
                 self._saved_count += len(records)
                 return
             assert decision is not None
@@ -250,7 +250,7 @@ class SagaDriver:
 
     def _is_local(self, step: Step, operation: Operation) -> bool:
         """Return whether a step writes to the database that holds the saga log."""
-        committer = self._replica.committer
+        committer = self._context.committer
         return committer is not None and step.activity_for(operation).participant == committer.participant
 
     def _plan_local_commit(
@@ -281,14 +281,14 @@ class SagaDriver:
         After a failure the step runs as an ordinary command, which reports the error and counts its attempts. If it has
         committed nevertheless, the next write conflicts with its entries, and the next turn finds them.
         """
-        replica, saga_id = self._replica, self._instance.saga_id
-        assert replica.committer is not None
+        context, saga_id = self._context, self._instance.saga_id
+        assert context.committer is not None
         self._has_tried_local_commit = True
-        replica.writer.check_lease(self._token)
+        context.writer.check_lease(self._token)
         records = [
-            LogRecord(seq, replica.clock.now(), entry) for seq, entry in enumerate(entries, self._saved_count + 1)
+            LogRecord(seq, context.clock.now(), entry) for seq, entry in enumerate(entries, self._saved_count + 1)
         ]
-        attempt = replica.invoker.new_attempt(self._instance, self._plan, self._state, step, operation, 1)
+        attempt = context.invoker.new_attempt(self._instance, self._plan, self._state, step, operation, 1)
         request = LogAppendRequest(saga_id, records, self._token)
         try:
             with (
@@ -296,7 +296,7 @@ class SagaDriver:
                 write_failpoints(records, f"call:{step.name}.{operation}"),
             ):
                 with self._trace.attempt_span(step, operation, 1, is_remote=False):
-                    await replica.committer.commit(step.activity_for(operation), attempt, request)
+                    await context.committer.commit(step.activity_for(operation), attempt, request)
                 for entry in entries:
                     self._append(entry)
                 self._saved_count = len(self._records)
@@ -319,7 +319,7 @@ class SagaDriver:
             else:
                 log.info("saga ended", extra=extra)
             metrics.SAGAS_FINISHED.labels(self._plan.name, extra["outcome"]).inc()
-        self._replica.on_stop(self._instance, state)
+        self._context.on_stop(self._instance, state)
 
 
 def _jitter_factor(saga_id: str) -> float:

@@ -17,7 +17,7 @@ from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.saga.definition import SagaPlan
-from dockyard.saga.driver import LocalStepCommitter, Replica, SagaDriver
+from dockyard.saga.driver import DriverContext, LocalStepCommitter, SagaDriver
 from dockyard.saga.log import PARKED, RUNNING, LogConflictError, Room, SagaInstance, SagaLog, StoredSaga
 from dockyard.saga.log_entries import CANCEL_REQUESTED, CancelRequested
 from dockyard.saga.state_machine import COMPENSATED, COMPLETED, SagaState
@@ -74,7 +74,7 @@ class SagaScheduler:
         }
         self._in_flight_max = in_flight_max
         writer = LogWriter(saga_log, membership, clock, in_flight_max * max(len(self._limits), 1))
-        self._replica = Replica(IdGenerator(clock).new("run"), invoker, writer, committer, clock, on_stop)
+        self._context = DriverContext(IdGenerator(clock).new("run"), invoker, writer, committer, clock, on_stop)
         self._log = saga_log
         self._membership = membership
         self._clock = clock
@@ -100,7 +100,7 @@ class SagaScheduler:
 
     async def drain(self) -> None:
         """Finish the log write in flight and release the lease, so that other replicas take over the sagas."""
-        await self._replica.writer.drain()
+        await self._context.writer.drain()
         await self._membership.leave()
 
     def offer(self, instances: Sequence[SagaInstance]) -> None:
@@ -199,7 +199,7 @@ class SagaScheduler:
         if not (room.urgent if stored.is_urgent else room.ordinary):
             self._backlogged.add(instance.saga)
         elif self._group is not None and token and instance.saga_id not in self._drivers:
-            driver = self._drivers[instance.saga_id] = SagaDriver(self._replica, plan, stored, token)
+            driver = self._drivers[instance.saga_id] = SagaDriver(self._context, plan, stored, token)
             self._counts[instance.saga] += 1
             metrics.SAGAS_RUNNING.set(len(self._drivers))
             # A turn after a crash has none of the request's context variables, so the first one must not have them.
