@@ -12,7 +12,7 @@ from dockyard.eventsourcing.projection import Projection
 from dockyard.saga import state_machine
 from dockyard.saga.definition import RemoteActivity, RetryPolicy
 from dockyard.saga.log_entries import Ended, Parked
-from dockyard.saga.postgres_log import PostgresSagaLog
+from dockyard.saga.scheduler import SagaScheduler
 from dockyard.service import serve
 
 needs_undo, compensate_or_park = state_machine._needs_undo, state_machine._compensate_or_park
@@ -27,10 +27,6 @@ def give_up_instead_of_parking(step: Any, state: Any) -> Any:
     return Ended(state_machine.COMPLETED) if isinstance(entry, Parked) else entry
 
 
-async def list_nothing(*_: object, **__: object) -> dict[str, int]:
-    return {}
-
-
 async def ignore_events(*_: object) -> None:
     pass
 
@@ -40,6 +36,6 @@ if __name__ == "__main__":
     patch.setattr(RetryPolicy, "delay_seconds", lambda *_: 0)
     patch.setattr(state_machine, "_needs_undo", undo_only_local_steps)
     patch.setattr(state_machine, "_compensate_or_park", give_up_instead_of_parking)
-    patch.setattr(PostgresSagaLog, "find_runnable", list_nothing)
+    patch.setattr(SagaScheduler, "_is_alive", lambda _, token: token != 0)  # No saga is taken over.
     patch.setattr(Projection, "_apply", ignore_events)
     sys.exit(serve.main(serve.load_definition(sys.argv[1]), []))
