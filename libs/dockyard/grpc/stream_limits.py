@@ -70,6 +70,35 @@ class ClosableGrpcRequestIterator:
             self._reader.cancel()
 
 
+class _CancellableContext:
+    """A `ServicerContext` whose first write may be cancelled, for example by a timeout or at shutdown.
+
+    gRPC notes that it has sent the response headers only when that write returns. After a cancellation it would send
+    them again with the status, which fails and leaves the call open. So a separate task sends the headers.
+    """
+
+    def __init__(self, context: ServicerContext) -> None:
+        self._context = context
+        self._headers: asyncio.Task[None] | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
+
+    async def send_initial_metadata(self, initial_metadata: Any) -> None:
+        self._headers = asyncio.create_task(self._context.send_initial_metadata(initial_metadata))
+        await asyncio.shield(self._headers)
+
+    async def write(self, message: Any) -> None:
+        if self._headers is None:
+            await self.send_initial_metadata(())
+        await self.wait_for_headers()
+        await self._context.write(message)
+
+    async def wait_for_headers(self) -> None:
+        if self._headers is not None and not self._headers.done():
+            await asyncio.wait([self._headers])
+
+
 class GrpcStreamLimiter:
     """A tracker of a gRPC server's open streams that rejects more than `STREAMS_MAX` per connection and caller.
 
@@ -134,17 +163,19 @@ class GrpcStreamLimiter:
     async def _handle(self, method: str, method_handler: Any, request: Any, context: ServicerContext) -> Any:
         """Run a stream's handler, and send its responses or its `DockyardError`."""
         error: DockyardError | None = None
-        is_client_gone = False
+        is_client_gone, stream = False, _CancellableContext(context)
         try:
-            responses = method_handler(request, context)
+            responses = method_handler(request, stream)
             if not inspect.isasyncgen(responses):
                 return await responses
             async for response in responses:
-                await context.write(response)
+                await stream.write(response)
         except* DockyardError as errors:
             error = _first_error(errors)
         except* grpc.aio.InternalError:
             is_client_gone = True
+        finally:
+            await stream.wait_for_headers()
         if is_client_gone:
             # A write has failed. gRPC would log that as an unexpected error, so any client could flood the log.
             raise asyncio.CancelledError

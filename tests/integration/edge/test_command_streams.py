@@ -382,6 +382,8 @@ async def test_stream_whose_client_has_gone_ends_as_cancelled(hotels: EchoPartic
         async def write(self, response: Any) -> None:
             raise grpc.aio.InternalError
 
+        send_initial_metadata = write
+
     async def admit(context: Any) -> CallMemory:
         return memory.admit(context, None, 0, is_client_stream=True)
 

@@ -637,3 +637,28 @@ async def can_open_stream(peer: grpc.aio.Channel) -> bool:
         await watch(peer).read()
         return True
     return False
+
+
+@pytest.mark.parametrize("cause", ["shutdown", "timeout"])
+async def test_a_stream_that_is_interrupted_in_its_first_write_ends_normally(cause: str) -> None:
+    servers: list[grpc.aio.Server] = []
+    writing = asyncio.Event()
+
+    async def watch(request: Request, context: Any) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0 if cause == "timeout" else None):
+                writing.set()
+                await context.write(b"first")
+                await asyncio.Event().wait()
+
+    def add_to(server: grpc.aio.Server) -> None:
+        handlers = {"GetProduct": grpc.unary_stream_rpc_method_handler(watch, Request.FromString)}
+        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, handlers)])
+        servers.append(server)
+
+    async with serve_grpc(SERVICE, add_to) as (_, peer):
+        call = peer.unary_stream(f"/{METHOD}")(b"", timeout=WAIT_TIMEOUT_SECONDS)
+        await writing.wait()
+        if cause == "shutdown":
+            await servers[0].stop(5)
+        assert [message async for message in call] in ([], [b"first"])
