@@ -192,16 +192,6 @@ class LockTimeoutError(UnavailableError):
 
     default_code = "database-busy"
 
-    @classmethod
-    def for_row(cls, row: str) -> "LockTimeoutError":
-        """Create a lock error that names the locked row, so that requests for that row can wait together."""
-        return cls(f"{row} is locked by another transaction; retry", details={"row": row})
-
-    @property
-    def row(self) -> str:
-        """The name of the database row whose lock timed out, or an empty string if the row is unknown."""
-        return self.details.get("row", "")
-
 
 # How long work that this release cannot decode or does not know waits for another release, before its failures count.
 ROLLOUT_WAIT_SECONDS = 600.0

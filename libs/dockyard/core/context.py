@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import httpx
+from sqlalchemy import TextClause
 
 from dockyard.auth.grpc_guards import peer_metadata
 from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
@@ -14,6 +15,7 @@ from dockyard.cluster.lease_store import LeaseStore
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.connection import Rows, Values
 from dockyard.db.database import Database, DatabaseTimeouts
 from dockyard.errors import StartupError
 from dockyard.grpc.client import create_channel
@@ -59,7 +61,7 @@ class ServiceContext:
         ids: The generator of time-sortable ids.
         database: The main connection pool.
         short_lock_database: A small pool with a short lock timeout, for handlers that must not wait for locks.
-        reserved_database: A small pool that runs no handlers, for the saga log and for ending prepared transactions.
+        reserved_database: A small pool without handlers, for the saga log, outside calls and prepared transactions.
         cluster_database: A small pool for leases and notifications.
         membership: The live replicas. Only a coordinator joins; otherwise every replica regards itself as the leader.
         safeguards: The implementations of the barrier, the inbox and the other safeguards.
@@ -203,6 +205,14 @@ class ServiceContext:
         batcher: Batcher[ItemT, T] = Batcher(name, handler, batch_size_max=batch_size_max, key=key)
         self.on_drain(batcher.drain)
         return batcher.submit
+
+    async def write_own_rows(self, statement: TextClause, values: Values) -> Rows:
+        """Commit one statement on the framework's tables, on the reserved pool. Raises as `unit` does."""
+        before_commit, after_commit = commit_failpoints(self.name)
+        failpoint(before_commit)
+        rows = await self.reserved_database.execute_write(statement, values)
+        failpoint(after_commit)
+        return rows
 
     @asynccontextmanager
     async def unit(self, *, wait_for_locks: bool = True) -> AsyncIterator[UnitOfWork]:

@@ -1,11 +1,12 @@
 """The unit of work: one database transaction with buffered writes, and callbacks that run after its commit."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dockyard.db.connection import Connection
+from dockyard.errors import DockyardError
 from dockyard.telemetry.logs import get_logger
 
 if TYPE_CHECKING:
@@ -30,6 +31,8 @@ class UnitOfWork:
         deferred_count: The number of items that have been buffered so far.
         is_closed: True once nothing more can be written.
         group_seconds_max: For the transaction of a group of invocations, how long their handlers may take together.
+        is_exclusive: True if the transaction exists for one invocation, and is rolled back if that is refused.
+        refusals: The errors with which functions, by name, refused this work in a transaction that was rolled back.
     """
 
     def __init__(self, context: "ServiceContext", connection: Connection) -> None:
@@ -40,6 +43,8 @@ class UnitOfWork:
         self.deferred_count = 0
         self.is_closed = False
         self.group_seconds_max: float | None = None
+        self.is_exclusive = False
+        self.refusals: Mapping[str, DockyardError] = {}
         self._deferred: dict[Writer[Any], list[Any]] = {}
 
     def defer(self, writer: Writer[T], item: T) -> None:

@@ -260,10 +260,7 @@ class Connection:
             raise (exc.IntegrityError if is_violation else exc.DBAPIError)(command, None, error) from error
         self._has_begun = False
         if status == "ROLLBACK":  # PostgreSQL reports no error if it cannot commit because a statement has failed.
-            raise asyncpg.InFailedSQLTransactionError(
-                "nothing was committed, because a statement had failed;"
-                " use `session.begin_nested()` to recover from a database error"
-            )
+            raise _failed_transaction_error()
         metrics.DATABASE_COMMITS.inc()
 
     async def abort(self, error: BaseException) -> None:
@@ -303,6 +300,8 @@ class Connection:
                 if is_misuse or isinstance(error, ConnectionLostError):
                     raise
                 raise ConnectionLostError(str(error)) from error
+            except asyncpg.InFailedSQLTransactionError as error:
+                raise _failed_transaction_error() from error
             if self._driver.is_closed():  # See `replication.close_if_unconfirmed`.
                 raise ConnectionLostError("the connection was closed")
         except (*DATABASE_ERRORS, asyncio.CancelledError) as error:
@@ -375,6 +374,12 @@ class Connection:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""
         if self._has_begun and not (self.guard.has_ended or self.is_closed):
             self._dbapi.run_async(lambda _: self._send("ROLLBACK AND CHAIN"))
+
+
+def _failed_transaction_error() -> exc.DBAPIError:
+    remedy = "use `session.begin_nested()` to recover from a database error"
+    cause = asyncpg.InFailedSQLTransactionError(f"nothing was committed, because a statement had failed; {remedy}")
+    return exc.DBAPIError(None, None, cause)
 
 
 def quote_literal(text: str) -> str:

@@ -1,26 +1,44 @@
 """The executor, which gives each invocation a database transaction: its own, or one that a group shares.
 
-See ADR 60.
+    BEGIN;  claim the key;  the handler's statements;  store the result;  COMMIT
+
+A rejection rolls that transaction back. A second one claims the key again, and stores the rejection unless a duplicate
+or a compensation has come first. See ADR 60 and ADR 89.
 """
 
 import asyncio
 import hashlib
 import math
 import re
-from collections.abc import Awaitable, Callable, Hashable, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
-from weakref import WeakValueDictionary
+from bisect import insort
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from contextvars import Context
+from dataclasses import dataclass, field
+from operator import itemgetter
+from typing import Generic, TypeVar
 
+from opentelemetry import context as otel_context
 from sqlalchemy.exc import StatementError
 
 from dockyard.core.context import SHORT_LOCK_POOL_SIZE, ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError, check_timeout
-from dockyard.runtime.batching import MONOTONIC, Batcher, LingerPolicy
+from dockyard.errors import (
+    DockyardError,
+    InDoubtError,
+    LockTimeoutError,
+    OverloadedError,
+    UnavailableError,
+    check_timeout,
+)
+from dockyard.execution.invocations import InvocationRefusedError
+from dockyard.runtime import progress
+from dockyard.runtime.batching import MONOTONIC, Batcher, LingerPolicy, expired_in_queue_error, queue_full_error
+from dockyard.runtime.clock import fail_on_stray_cancellation
+from dockyard.runtime.request_metadata import current_request
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import use_context
 
 ItemT = TypeVar("ItemT")
 OutcomeT = TypeVar("OutcomeT")
@@ -29,12 +47,13 @@ OutcomeT = TypeVar("OutcomeT")
 TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]]
 
 GROUP_SIZE_MAX = 128
+QUEUE_SIZE_MAX = 4096
 # How long an invocation may wait for its turn before it fails with a retryable error.
 QUEUE_SECONDS_MAX = 5.0
 # The code of that error, unless the invocation has waited for a locked row.
 QUEUE_TIMEOUT = "queue-timeout"
-# After that time, how often the caller checks whether a running invocation has been queued again.
-RECHECK_SECONDS = 0.1
+# The least time for which an invocation waits for another turn, after its group has failed or it has met a locked row.
+REQUEUE_SECONDS_MIN = 0.1
 
 log = get_logger(__name__)
 
@@ -51,32 +70,57 @@ class HandlerOptions:
 
 
 class KeyedLocks:
-    """One lock for each key that is in use. Waiters get a lock in the order of their arrival."""
+    """One lock for each key that is in use."""
 
     def __init__(self) -> None:
-        self._locks: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
+        # The first entry of a key has its lock.
+        self._turns: dict[Hashable, list[tuple[str, asyncio.Event]]] = {}
 
-    def hold(self, key: Hashable) -> AbstractAsyncContextManager[None]:
-        """Return the lock of a key. The key None has no lock."""
-        return nullcontext() if key is None else self._locks.setdefault(key, asyncio.Lock())
+    @asynccontextmanager
+    async def hold(self, key: Hashable, rank: str = "") -> AsyncIterator[None]:
+        """Hold the lock of a key. Waiters get it in the order of their rank, and then of their arrival."""
+        turns, turn = self._turns.setdefault(key, []), (rank, asyncio.Event())
+        insort(turns, turn, lo=min(len(turns), 1), key=itemgetter(0))
+        try:
+            if turns[0] is not turn:
+                await turn[1].wait()
+            yield
+        finally:
+            turns.remove(turn)
+            if turns:
+                turns[0][1].set()
+            else:
+                del self._turns[key]
 
 
 @dataclass(slots=True, eq=False)
 class _Ticket(Generic[ItemT]):
-    """A submitted invocation. It `is_queued` until it has a connection, and can be withdrawn until then."""
+    """A submitted invocation. It `is_queued` until it has a connection, and its task may be cancelled until then.
+
+    Attributes:
+        deadline_at: The monotonic time after which it is not begun.
+        timeout: Runs only while it is queued.
+    """
 
     item: ItemT
+    deadline_at: float
+    timeout: asyncio.Timeout = field(default_factory=lambda: asyncio.timeout(None))
+    task: asyncio.Task[object] = field(init=False)
     is_queued: bool = True
-    is_withdrawn: bool = False
-    has_met_lock: bool = False
+    expires_at: float = math.inf
 
+    def queue(self, until: float) -> None:
+        """Wait for a turn until a monotonic time."""
+        self.is_queued, self.expires_at = True, min(until, self.deadline_at)
+        self.timeout.reschedule(asyncio.get_running_loop().time() + self.expires_at - MONOTONIC())
 
-@dataclass(frozen=True, slots=True)
-class _Finished(Generic[OutcomeT]):
-    """The end of an invocation. It is wrapped so that a queue does not act on an outcome that is an exception."""
-
-    outcome: OutcomeT | None = None
-    error: Exception | None = None
+    def begin(self) -> bool:
+        """End the wait. Return False if it has timed out, or the caller has been cancelled."""
+        if self.task.done() or self.task.cancelling():
+            return False
+        self.is_queued = False
+        self.timeout.reschedule(None)
+        return True
 
 
 class _MainPoolShares:
@@ -90,7 +134,7 @@ class _MainPoolShares:
 
 
 class Executor(Generic[ItemT, OutcomeT]):
-    """The queue of one handler's invocations.
+    """The runner of one handler's invocations.
 
     By default each invocation has a transaction of its own, and invocations run concurrently. All executors of a
     service share a few connections that may wait for locks. While those are taken, an invocation uses one with a short
@@ -101,11 +145,11 @@ class Executor(Generic[ItemT, OutcomeT]):
     Args:
         context: The running service.
         name: The handler's name in metrics and errors.
-        body: The work inside a transaction. If it raises, the transaction is rolled back.
+        body: The work inside a transaction. If it raises, the transaction is rolled back. It may run again.
         group_commit: If true, the invocations that arrive during one transaction share the next. If anything goes wrong
             in a group, it is rolled back, and each of its invocations gets its own transaction.
         linger: Delays a group to collect more invocations.
-        rank: Returns an invocation's sort key; the lowest gets a connection or a locked row first.
+        rank: Returns an invocation's sort key; the lowest gets a locked row first.
     """
 
     def __init__(
@@ -116,29 +160,24 @@ class Executor(Generic[ItemT, OutcomeT]):
         *,
         group_commit: bool = False,
         linger: LingerPolicy | None = None,
-        rank: Callable[[ItemT], Any] | None = None,
+        rank: Callable[[ItemT], str] = lambda _: "",
     ) -> None:
         self._context = context
         self._name = name
         self._body = body
-        self._keys = KeyedLocks()
+        self._rank = rank
+        self._keys, self._rows = KeyedLocks(), KeyedLocks()
         self._shares = context.get(_MainPoolShares)
+        self._first_attempts = asyncio.Semaphore(self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2)
+        self._row_waiters = asyncio.Semaphore(max(1, self._shares.row_waiters_max - 1))
         self._row_waiter_count = 0
-        self._tasks: set[asyncio.Task[_Finished[OutcomeT]]] = set()
-        self._groups: Batcher[_Ticket[ItemT], _Finished[OutcomeT] | None] | None = None
+        self._tasks: set[asyncio.Task[OutcomeT]] = set()
+        self._is_draining = False
+        # An outcome is in a list, which is empty if the group has failed.
+        self._groups: Batcher[_Ticket[ItemT], list[OutcomeT]] | None = None
         if group_commit:
             self._groups = Batcher(name, self._run_group, batch_size_max=GROUP_SIZE_MAX, linger=linger)
-            context.on_drain(self._groups.drain)
-        self._singles: Batcher[_Ticket[ItemT], _Finished[OutcomeT]] = Batcher(
-            f"{name} (alone)" if group_commit else name,
-            self._run_single,
-            batch_size_max=1,
-            in_flight_max=self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2,
-            blocked_handler=self._run_row_waiter,
-            blocked_in_flight_max=max(1, self._shares.row_waiters_max - 1),
-            rank=None if rank is None else lambda ticket: rank(ticket.item),
-        )
-        context.on_drain(self._singles.drain)
+        context.on_drain(self._drain)
 
     async def submit(
         self, item: ItemT, *, key: Hashable = None, deadline_at: float = math.inf, caller_seconds: float = math.inf
@@ -147,7 +186,7 @@ class Executor(Generic[ItemT, OutcomeT]):
 
         Args:
             item: Passed to the body.
-            key: Invocations with the same key run in order, in separate transactions.
+            key: Invocations with the same key run in order, in separate transactions. None for no order.
             deadline_at: The monotonic time after which the invocation is not begun.
             caller_seconds: How long the caller waits for the response. The invocation must begin within half of that,
                 so that the caller learns in time that it has not.
@@ -157,47 +196,113 @@ class Executor(Generic[ItemT, OutcomeT]):
             InDoubtError: If the connection was lost during the commit.
             Exception: Whatever the body raised. Nothing was committed.
         """
-        ticket, wait_seconds = _Ticket(item), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
-        start_by = min(deadline_at, MONOTONIC() + wait_seconds)
-        task = asyncio.get_running_loop().create_task(self._execute(ticket, key, start_by))
+        ticket = _Ticket(item, min(deadline_at, current_request().deadline))
+        self._admit(ticket)
+        work = self._execute(ticket, ticket if key is None else key, caller_seconds, otel_context.get_current())
+        # Only the handler gets the caller's variables. The commit must not depend on them, for example on a deadline.
+        ticket.task = task = asyncio.get_running_loop().create_task(work, context=Context())
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(self._forget)
         try:
-            await asyncio.wait([task], timeout=min(wait_seconds, caller_seconds / 2))
-            while not task.done() and (not ticket.is_queued or (ticket.has_met_lock and MONOTONIC() < start_by)):
-                await asyncio.wait([task], timeout=RECHECK_SECONDS)
+            return await asyncio.shield(task)
         finally:
             if ticket.is_queued:
-                ticket.is_withdrawn = True
                 task.cancel()
-        if not task.done():
-            problem, code = ("waits for a locked row", "") if ticket.has_met_lock else ("is busy", QUEUE_TIMEOUT)
-            raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
-        finished = task.result()
-        if finished.error is not None:
-            raise finished.error
-        return finished.outcome  # type: ignore[return-value]  # None only with an error.
 
     def recheck_linger(self) -> None:
         """Make a group that is waiting for more invocations evaluate `linger` again."""
         if self._groups is not None:
             self._groups.recheck_linger()
 
-    async def _execute(self, ticket: _Ticket[ItemT], key: Hashable, start_by: float) -> _Finished[OutcomeT]:
-        try:
-            async with self._keys.hold(key):
-                finished = None if self._groups is None else await self._groups.submit(ticket, deadline=start_by)
-                return finished or await self._singles.submit(ticket, deadline=start_by)
-        except DockyardError as error:
-            return _Finished(error=error)
+    def _admit(self, ticket: _Ticket[ItemT]) -> None:
+        if self._is_draining:
+            raise UnavailableError(f"{self._name} is shutting down")
+        if ticket.deadline_at <= MONOTONIC():
+            raise expired_in_queue_error()
+        if len(self._tasks) >= QUEUE_SIZE_MAX:
+            raise queue_full_error(self._name, QUEUE_SIZE_MAX)
 
-    async def _run_group(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT] | None]:
-        """Run invocations in one transaction. If it certainly did not commit, return None for each."""
-        settings, outcomes = self._context.settings, None
+    def _forget(self, task: "asyncio.Task[OutcomeT]") -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()  # If the caller has gone, asyncio would log the error.
+
+    async def _drain(self) -> None:
+        self._is_draining = True
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def _execute(
+        self, ticket: _Ticket[ItemT], key: Hashable, caller_seconds: float, trace: otel_context.Context
+    ) -> OutcomeT:
+        now, wait_seconds = MONOTONIC(), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
+        locked_row = None
+        try:
+            with use_context(trace):
+                async with ticket.timeout:
+                    ticket.queue(now + min(wait_seconds, caller_seconds / 2))
+                    async with self._keys.hold(key):
+                        if self._groups is not None and (outcome := await self._groups.submit(ticket)):
+                            return outcome[0]
+                        try:
+                            return await self._run_first_attempt(ticket)
+                        except _RowLockedError as error:
+                            locked_row = error.row or ticket
+                        ticket.queue(max(now + wait_seconds, MONOTONIC() + REQUEUE_SECONDS_MIN))
+                        return await self._run_row_waiter(ticket, locked_row)
+        except TimeoutError:
+            if not ticket.timeout.expired():
+                raise
+        if locked_row is None and ticket.expires_at == ticket.deadline_at:
+            raise expired_in_queue_error()
+        problem, code = ("is busy", QUEUE_TIMEOUT) if locked_row is None else ("waits for a locked row", "")
+        raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
+
+    async def _run_first_attempt(self, ticket: _Ticket[ItemT]) -> OutcomeT:
+        async with self._first_attempts:
+            if not self._shares.first_attempts.locked() and not self._row_waiter_count:
+                async with self._shares.first_attempts:
+                    return await self._run(ticket, wait_for_locks=True)
+            try:
+                return await self._run(ticket, wait_for_locks=False)
+            except LockTimeoutError as error:
+                raise _RowLockedError(_name_locked_row(error)) from error
+
+    async def _run_row_waiter(self, ticket: _Ticket[ItemT], row: Hashable) -> OutcomeT:
+        async with self._rows.hold(row, self._rank(ticket.item)), self._row_waiters:
+            self._row_waiter_count += 1
+            try:
+                async with self._shares.row_waiters:
+                    return await self._run(ticket, wait_for_locks=True)
+            finally:
+                self._row_waiter_count -= 1
+
+    async def _run(self, ticket: _Ticket[ItemT], *, wait_for_locks: bool) -> OutcomeT:
+        """Run an invocation in a transaction of its own, and after a refusal run the body again to store that."""
+
+        async def transact(refusals: Mapping[str, DockyardError]) -> OutcomeT:
+            async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
+                if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
+                    raise asyncio.CancelledError
+                unit.is_exclusive, unit.refusals = not refusals, refusals
+                (outcome,) = await self._body(unit, [ticket.item])
+            return outcome
+
+        with progress.expect(f"handler {self._name}"), fail_on_stray_cancellation():
+            try:
+                return await transact({})
+            except InvocationRefusedError as refused:
+                refusals = {refused.name: refused.error}
+            return await transact(refusals)
+
+    async def _run_group(self, tickets: Sequence[_Ticket[ItemT]]) -> list[list[OutcomeT]]:
+        """Run invocations in one transaction. If it certainly did not commit, queue them again."""
+        settings, outcomes, begun = self._context.settings, None, []
         try:
             async with self._context.unit(wait_for_locks=False) as unit:
                 unit.group_seconds_max = settings.group_commit_timeout_seconds + settings.breakpoint_seconds
-                outcomes = await self._begin(unit, tickets)
+                begun = [ticket for ticket in tickets if ticket.begin()]
+                outcomes = await self._body(unit, [ticket.item for ticket in begun]) if begun else ()
         except Exception as error:
             if outcomes is not None and isinstance(error, InDoubtError):
                 raise
@@ -205,56 +310,30 @@ class Executor(Generic[ItemT, OutcomeT]):
             metrics.GROUPS_FAILED.labels(self._name).inc()
             extra = {"handler": self._name, "invocations": len(tickets), "error": type(error).__name__}
             log.info("group commit failed; running each invocation alone", extra=extra)
-            for ticket in tickets:
-                ticket.is_queued = True
-            return [None] * len(tickets)
-        return [_Finished(outcomes.get(ticket)) for ticket in tickets]
-
-    async def _run_single(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT] | LockTimeoutError]:
-        if not self._shares.first_attempts.locked() and not self._row_waiter_count:
-            async with self._shares.first_attempts:
-                return [await self._run(tickets, wait_for_locks=True)]
-        finished = await self._run(tickets, wait_for_locks=False)
-        if not isinstance(finished.error, LockTimeoutError):
-            return [finished]
-        tickets[0].is_queued = tickets[0].has_met_lock = True
-        return [_name_locked_row(finished.error)]
-
-    async def _run_row_waiter(self, tickets: Sequence[_Ticket[ItemT]]) -> Sequence[_Finished[OutcomeT]]:
-        self._row_waiter_count += 1
-        try:
-            async with self._shares.row_waiters:
-                return [await self._run(tickets, wait_for_locks=True)]
-        finally:
-            self._row_waiter_count -= 1
-
-    async def _run(self, tickets: Sequence[_Ticket[ItemT]], *, wait_for_locks: bool) -> _Finished[OutcomeT]:
-        try:
-            async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
-                outcomes = await self._begin(unit, tickets)
-        except Exception as error:  # noqa: BLE001  # `submit` raises it.
-            return _Finished(error=error)
-        return _Finished(outcomes.get(tickets[0]))
-
-    async def _begin(self, unit: UnitOfWork, tickets: Sequence[_Ticket[ItemT]]) -> dict[_Ticket[ItemT], OutcomeT]:
-        """Run the invocations that were not withdrawn while they waited for the connection."""
-        begun = [ticket for ticket in tickets if not ticket.is_withdrawn]
-        for ticket in begun:
-            ticket.is_queued = False
-        outcomes = await self._body(unit, [ticket.item for ticket in begun]) if begun else ()
-        return dict(zip(begun, outcomes, strict=True))
+            for ticket in begun:
+                ticket.queue(max(ticket.expires_at, MONOTONIC() + REQUEUE_SECONDS_MIN))
+            return [[] for _ in tickets]
+        by_ticket = {ticket: [outcome] for ticket, outcome in zip(begun, outcomes, strict=True)}
+        return [by_ticket.get(ticket, []) for ticket in tickets]
 
 
-def _name_locked_row(error: LockTimeoutError) -> LockTimeoutError:
-    """Name the row of a lock error after the failed statement's condition, since PostgreSQL does not always report it.
+class _RowLockedError(Exception):
+    """An error for an invocation that has met a locked row on a connection that may not wait for it."""
+
+    def __init__(self, row: str) -> None:
+        self.row = row
+
+
+def _name_locked_row(error: LockTimeoutError) -> str:
+    """Name the row of a lock error after the failed statement's condition, or return an empty string.
 
     Of the invocations that failed on the same condition with the same values, only one at a time waits in the database.
     """
     cause = error.__cause__
-    if error.row or not isinstance(cause, StatementError):
-        return error
+    if not isinstance(cause, StatementError):
+        return ""
     condition, values = (cause.statement or "").rpartition("WHERE")[2], cause.params
     if isinstance(values, tuple):
         values = tuple(values[int(number) - 1 : int(number)] for number in re.findall(r"\$(\d+)", condition))
     digest = hashlib.sha256(repr((condition, values)).encode()).hexdigest()
-    return LockTimeoutError.for_row(f"row {digest[:12]}")
+    return f"row {digest[:12]}"

@@ -1,6 +1,7 @@
 """Invoking the handlers of one transaction, so that an invocation that is refused leaves no writes. See ADR 60."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar
@@ -19,15 +20,24 @@ class GroupFailedError(Exception):
     """An error for an invocation that was refused after it had written, which its group cannot undo alone."""
 
 
+class InvocationRefusedError(Exception):
+    """An error that rolls back the transaction of an invocation of the function `name`, which has raised `error`."""
+
+    def __init__(self, name: str, error: DockyardError) -> None:
+        self.name = name
+        self.error = error
+
+
 async def invoke_handlers(
     unit: UnitOfWork, invocations: Sequence[Invocation[R]], prefetch: RowLoader | None = None
 ) -> list[R | DockyardError]:
     """Invoke the handlers in order, and return each result or refusal, such as a `RejectedError` or a `NotFoundError`.
 
-    An invocation that has the transaction to itself runs in a savepoint, which a refusal rolls back. The invocations of
-    a group share a session and its flushes instead.
+    The invocations of a group share a session and its flushes. A single invocation runs in a savepoint, which a refusal
+    rolls back, unless the whole transaction can be rolled back instead.
 
     Raises:
+        InvocationRefusedError: In an exclusive unit. The caller must roll back, and may repeat it with `refusals`.
         Exception: Any other error of a handler, or `GroupFailedError`. The caller must roll back the transaction.
     """
     if not invocations:
@@ -36,13 +46,17 @@ async def invoke_handlers(
     group = _InvocationSequence(unit, watchdog, invocations, prefetch)
     if len(invocations) > 1 or unit.group_seconds_max is not None:
         return await watchdog.run(group.invoke_all(), unit.group_seconds_max)
+    if (name := invocations[0].name) in unit.refusals:
+        return [unit.refusals[name]]
     await unit.flush()  # An error in earlier writes is not this invocation's refusal.
     try:
-        async with unit.savepoint():
+        async with nullcontext() if unit.is_exclusive else unit.savepoint():
             return [await watchdog.run(group.invoke_only())]
     except DockyardError as error:
         if not _is_refusal(error):
             raise
+        if unit.is_exclusive:
+            raise InvocationRefusedError(name, error) from error
         return [error]
 
 
@@ -67,6 +81,7 @@ class _InvocationSequence:
         await self._load(slice(None))
         result = await self._watchdog.invoke(self._invocations[0])
         await self._flush()
+        await self._unit.connection.end_session()
         return result
 
     async def invoke_all(self) -> list[Any]:

@@ -85,7 +85,7 @@ class _CancellableContext:
         return getattr(self._context, name)
 
     async def send_initial_metadata(self, initial_metadata: Any) -> None:
-        self._headers = asyncio.create_task(self._context.send_initial_metadata(initial_metadata))
+        self._headers = asyncio.get_running_loop().create_task(self._context.send_initial_metadata(initial_metadata))
         await asyncio.shield(self._headers)
 
     async def write(self, message: Any) -> None:

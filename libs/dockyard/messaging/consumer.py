@@ -260,10 +260,13 @@ class Consumer:
             after_commit()
 
     async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
-        """Run the message handler in a savepoint, and move the messages to the retry queue if it fails.
+        """Run the message handler. If it fails for several messages, move them to the retry queue in this transaction.
 
-        The transaction keeps its claim, so a replica that waits for the claim does not repeat the failing batch.
+        That keeps the claim, so a replica that waits for it does not repeat the failing batch. A single message saves
+        the savepoint: its error rolls the transaction back.
         """
+        if len(deliveries) == 1:
+            return await self._apply_claimed(connection, deliveries)
         try:
             with translate_errors(self._database.name):
                 async with connection.savepoint():

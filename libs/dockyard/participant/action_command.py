@@ -125,6 +125,9 @@ class OutcomeListeners:
     def __init__(self, context: ServiceContext) -> None:
         self._listeners: list[OutcomeListener] = []
 
+    def __bool__(self) -> bool:
+        return bool(self._listeners)
+
     def add(self, listener: OutcomeListener) -> None:
         """Register a listener at startup."""
         self._listeners.append(listener)

@@ -7,7 +7,6 @@ Techniques for Main Memory Database Systems", SIGMOD 1984). See docs/patterns.md
 
 import asyncio
 import math
-from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextvars import Context
@@ -16,7 +15,7 @@ from typing import Any, Generic, TypeVar, cast
 from opentelemetry import context as otel_context
 from opentelemetry import trace
 
-from dockyard.errors import DockyardError, InDoubtError, LockTimeoutError, OverloadedError, UnavailableError
+from dockyard.errors import DockyardError, InDoubtError, OverloadedError, UnavailableError
 from dockyard.runtime import progress
 from dockyard.runtime.clock import SystemClock, fail_on_stray_cancellation
 from dockyard.runtime.request_metadata import current_request
@@ -49,32 +48,31 @@ class BatchResultPendingError(InDoubtError):
         self.outcome = outcome
 
 
+def queue_full_error(name: str, size: int) -> OverloadedError:
+    """Return the error for a request that finds a queue full."""
+    return OverloadedError(f"the queue of {name} is full ({size} requests); retry later", retry_after_seconds=1.0)
+
+
+def expired_in_queue_error() -> UnavailableError:
+    """Return the error for a request whose deadline passed before it began."""
+    return UnavailableError("the deadline expired in the queue", code="deadline-exceeded")
+
+
 class _BatcherQueueEntry(Generic[C, R]):
     """One item waiting to be processed in a batch, with the future for its result and its scheduling state.
 
     Attributes:
         key: Items with the same key never run in the same batch or concurrently.
         deadline: The monotonic time after which the item is not started.
-        locked_row: The row whose lock the item waits for. Only items with the same row share a batch.
     """
 
-    __slots__ = (
-        "deadline",
-        "future",
-        "is_pending",
-        "item",
-        "key",
-        "locked_row",
-        "request",
-        "trace_context",
-    )
+    __slots__ = ("deadline", "future", "is_pending", "item", "key", "request", "trace_context")
 
     def __init__(self, item: C, future: "asyncio.Future[R]", *, deadline: float = math.inf) -> None:
         self.item = item
         self.future = future
         self.key: Hashable = None
         self.deadline = deadline
-        self.locked_row: Hashable = None
         # True if the result arrives after the batch has finished.
         self.is_pending = False
         self.request = current_request()
@@ -97,17 +95,12 @@ class Batcher(Generic[C, R]):
         queue_size_max: The maximum number of queued items.
         in_flight_max: The maximum number of batches that run concurrently.
         key: Returns an item's key. Items with the same key run in order, never in one batch or concurrently.
-        blocked_handler: Reruns the items for which `handler` returned `LockTimeoutError`, grouped by row, and waits for
-            the lock. `handler` then never has to wait, so a lock delays only the items that need it. It cannot be
-            combined with `key`.
-        blocked_in_flight_max: The maximum number of rows that `blocked_handler` waits for concurrently.
-        rank: Returns an item's sort key; the lowest runs first. The default is arrival order.
         linger: Delays a batch to collect more items. It is evaluated again on each new item and on `recheck_linger`. It
-            does not apply to full batches, to blocked items, or during `drain`.
+            does not apply to full batches, or during `drain`.
         monotonic: Returns the monotonic time in seconds.
     """
 
-    def __init__(  # noqa: PLR0913  (independent keyword-only options)
+    def __init__(
         self,
         name: str,
         handler: BatchHandler[C, R],
@@ -116,17 +109,10 @@ class Batcher(Generic[C, R]):
         queue_size_max: int = 4096,
         in_flight_max: int = 1,
         key: Callable[[C], Hashable] | None = None,
-        blocked_handler: BatchHandler[C, R] | None = None,
-        blocked_in_flight_max: int = 1,
-        rank: Callable[[C], Any] | None = None,
         linger: LingerPolicy | None = None,
         monotonic: Callable[[], float] = MONOTONIC,
     ) -> None:
         assert batch_size_max >= 1 and queue_size_max >= 1 and in_flight_max >= 1
-        if key is not None and blocked_handler is not None:
-            raise ValueError(
-                "an item that waits for a lock loses its turn: pass only one of `key` and `blocked_handler`"
-            )
         self.name = name
         self._size_histogram = metrics.BATCH_SIZE.labels(name)
         self._duration_histogram = metrics.BATCH_DURATION_SECONDS.labels(name)
@@ -137,22 +123,9 @@ class Batcher(Generic[C, R]):
         self._key = key
         self._queue: deque[_BatcherQueueEntry[C, R]] = deque()
         self._busy_keys: set[Hashable] = set()
-        self._busy_rows: set[Hashable] = set()
         self._monotonic = monotonic
-        self._rank = rank
         self._linger = linger
         self._wakeup = asyncio.Event()
-        self._blocked_batcher: Batcher[C, R] | None = None
-        if blocked_handler is not None:
-            self._blocked_batcher = Batcher(
-                f"{name} (waiting for locks)",
-                blocked_handler,
-                batch_size_max=batch_size_max,
-                queue_size_max=queue_size_max,
-                in_flight_max=blocked_in_flight_max,
-                rank=rank,
-                monotonic=monotonic,
-            )
         self._workers: set[asyncio.Task[None]] = set()
         self._pending_results: set[asyncio.Future[Any]] = set()
         self._closed = False
@@ -188,8 +161,6 @@ class Batcher(Generic[C, R]):
             if self._queue:
                 self._ensure_worker()
             await asyncio.wait({*self._workers, *self._pending_results})
-        if self._blocked_batcher is not None:
-            await self._blocked_batcher.drain()
 
     def _enqueue(self, entry: _BatcherQueueEntry[C, R]) -> None:
         if self._closed:
@@ -197,14 +168,8 @@ class Batcher(Generic[C, R]):
         if self._key is not None:
             entry.key = self._key(entry.item)
         if len(self._queue) >= self._queue_size_max:
-            raise OverloadedError(
-                f"the queue of {self.name} is full ({self._queue_size_max} requests); retry later",
-                retry_after_seconds=1.0,
-            )
-        if (rank := self._rank) is None:
-            self._queue.append(entry)
-        else:
-            insort(self._queue, entry, key=lambda queued: rank(queued.item))
+            raise queue_full_error(self.name, self._queue_size_max)
+        self._queue.append(entry)
         if self._linger is not None:
             self.recheck_linger()
         self._ensure_worker()
@@ -242,18 +207,14 @@ class Batcher(Generic[C, R]):
                 timer.cancel()
 
     async def _process_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> None:
-        locked_row = batch[0].locked_row
-        if locked_row is not None:
-            self._busy_rows.add(locked_row)
         try:
             await self._run_with_bisection(batch)
         finally:
-            self._busy_rows.discard(locked_row)
             if self._key is not None:
                 self._busy_keys.difference_update(entry.key for entry in batch if not entry.is_pending)
 
     def _take_batch(self) -> list[_BatcherQueueEntry[C, R]]:
-        """Remove the next batch from the queue, leaving items whose key or locked row is busy for later.
+        """Remove the next batch from the queue, leaving items whose key is busy for later.
 
         Cancelled items are dropped, and expired items fail with `UnavailableError`.
         """
@@ -266,10 +227,7 @@ class Batcher(Generic[C, R]):
             if entry.future.done():
                 continue
             if entry.deadline <= now or entry.request.is_expired(now):
-                self._resolve(entry, UnavailableError("the deadline expired in the queue", code="deadline-exceeded"))
-                continue
-            if entry.locked_row in self._busy_rows or (batch and entry.locked_row != batch[0].locked_row):
-                skipped.append(entry)
+                self._resolve(entry, expired_in_queue_error())
                 continue
             if self._key is not None:
                 key = entry.key
@@ -344,14 +302,7 @@ class Batcher(Generic[C, R]):
     def _resolve(self, entry: _BatcherQueueEntry[C, R], outcome: R | BaseException) -> None:
         if entry.future.done():
             return
-        if isinstance(outcome, LockTimeoutError) and self._blocked_batcher is not None:
-            # If the row is unknown, the item gets its own batch.
-            entry.locked_row = outcome.row or entry
-            try:
-                self._blocked_batcher._enqueue(entry)
-            except UnavailableError as error:
-                entry.future.set_exception(error)
-        elif isinstance(outcome, BaseException):
+        if isinstance(outcome, BaseException):
             entry.future.set_exception(outcome)
         else:
             entry.future.set_result(outcome)

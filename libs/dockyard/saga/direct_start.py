@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext, commit_failpoints
+from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.errors import UnavailableError
@@ -18,7 +18,6 @@ from dockyard.execution.results import StoredResult, key_reused_error
 from dockyard.participant.commands import key_transaction_id, load_key_results
 from dockyard.participant.retention import KeyPurge, start_key_purge
 from dockyard.runtime.batching import Batcher
-from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import callers_key, report_command
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.log import SagaInstance
@@ -99,10 +98,7 @@ class DirectStarter:
             "fingerprints": [request.fingerprint.stored for request in requests],
             "results": [StoredResult(instance.saga_id.encode()).encode() for instance in instances],
         }
-        before_commit, after_commit = commit_failpoints(self._context.name)
-        failpoint(before_commit)
-        inserted = set((await self._context.reserved_database.execute_write(START_SAGAS, values)).column())
-        failpoint(after_commit)
+        inserted = set((await self._context.write_own_rows(START_SAGAS, values)).column())
         return [instance.saga_id in inserted for instance in instances]
 
 

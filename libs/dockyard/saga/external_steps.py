@@ -1,7 +1,7 @@
 """External steps, each of which is an external action of the coordinator's own service. See ADR 83.
 
-The action has no request. Its functions read the saga's row and log, so that any replica can repeat a call, and the
-saga's input is not copied to another table.
+The action has no request. Its functions get their run from the saga that is attempting the step. Recovery reads the
+saga's row and log instead, so any replica can repeat a call, and the saga's input is not copied to another table.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -9,6 +9,7 @@ from typing import Any
 
 from dockyard.core.context import ServiceContext
 from dockyard.errors import RejectedError
+from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.signatures import name_of
 from dockyard.participant.external.action import CallFunction, ExternalActionHandler
@@ -68,6 +69,9 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
         return call_with_run
 
     async def _load_run(self, call: ExternalCall, *, is_compensating: bool) -> SagaRun[Any]:
+        key = BarrierKey(call.transaction_id, call.step, Operation.UNDO if is_compensating else Operation.DO)
+        if (run := self._get_runtime().participants[self.action.participant].runs.get(key)) is not None:
+            return run
         stored = await self._load_saga(call)
         if stored is None or stored.status == ENDED:
             raise self._ended_error()

@@ -54,7 +54,9 @@ class _LocalWork:
     variables: Context = field(default_factory=copy_context)
 
     @property
-    def claim_request(self) -> BarrierClaimRequest:
+    def claim_request(self) -> BarrierClaimRequest | None:
+        if self.log_append and self.activity.operation is Operation.DO:
+            return None  # The log accepts the pivot's entries only once, and no other attempt can have begun.
         key = BarrierKey(LOCAL_STEP_PREFIX + self.run.saga_id, self.activity.key, self.activity.operation)
         return BarrierClaimRequest(key)
 

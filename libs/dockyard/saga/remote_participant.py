@@ -1,169 +1,94 @@
-"""The coordinator's gRPC client for a saga participant, which sends commands in batches over streams.
+"""How a saga sends a step to a participant: as one command, with a deadline.
 
-Commands that arrive while a call is in flight form the next batch. See ADR 32.
+`dockyard.saga.command_batches` carries the commands to other services. See docs/coordination.md.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Sequence
-from datetime import timedelta
-from functools import partial
-from typing import Any
-
-import msgspec
+from contextvars import Context
+from typing import Any, Protocol
 
 from dockyard.core.context import ServiceContext
-from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
-    WAIT_MAX,
     DockyardError,
-    HandlerTimeoutError,
-    InDoubtError,
     InvalidRequestError,
     PayloadTooLargeError,
-    PendingError,
     RejectedError,
-    UnavailableError,
     UnknownContractError,
-    get_retry_after,
 )
-from dockyard.execution.barrier import Operation
+from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.results import unreadable_result_error
-from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import OPERATIONS_TO_PROTO
 from dockyard.participant.grpc_commands import MODES_FROM_PROTO, ActionDispatcher, execute_command
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.payloads import check_size
-from dockyard.resilience.call_policy import CallPolicy
-from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.batching import Batcher, BatchHandler, BatchResultPendingError
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.progress import report_progress
 from dockyard.runtime.request_metadata import Deadline
+from dockyard.saga.command_batches import create_command_batcher, parse_result
 from dockyard.saga.definition import RemoteActivity
+from dockyard.saga.run import SagaRun
 from dockyard.saga.step_invoker import ActivityAttempt
-from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import save_context
-from dockyard.v1 import participant_pb2, participant_pb2_grpc
-
-# The upper limit of a call's timeout. Only a command that is reported as pending is awaited until its own deadline.
-CALL_TIMEOUT_SECONDS_MAX = 10.0
-# Bounds how long a command waits for the rest of its batch.
-COMMANDS_PER_CALL_MAX = 128
-# Commands that may wait for a call. Further commands fail with `OverloadedError`, and their sagas retry.
-QUEUED_COMMANDS_MAX = 8192
-
-# The limit on concurrent calls for actions, and separately for completions. Commands that arrive while a batch is in
-# flight share the next batch, so one gives the largest batches. Measured: 20 % less CPU per saga than with three, and
-# lower latency.
-BATCHES_IN_FLIGHT_MAX = 1
-# The limit on concurrent calls for prepares, and separately for commits and rollbacks.
-TWO_PHASE_CALLS_MAX = 64
-# The fraction of a prepare's remaining time in which the participant may vote yes. The rest is left for the response. A
-# yes vote that arrives too late keeps its rows locked until the coordinator retries or aborts.
-VOTE_DEADLINE_FRACTION = 0.9
+from dockyard.v1 import participant_pb2
 
 MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.items()}
 
 
-# A command's encoded result, or its error.
-CommandOutcome = bytes | DockyardError
-# The result of a command that the participant reports as slow is a future.
-SendCommands = Callable[
-    [Sequence[participant_pb2.Command], float],
-    Awaitable[Sequence["participant_pb2.Result | asyncio.Future[participant_pb2.Result]"]],
-]
+class CommandTransport(Protocol):
+    """The interface that delivers commands to one participant."""
 
+    async def execute(self, command: participant_pb2.Command, deadline: Deadline) -> bytes:
+        """Deliver a command, and return its encoded result. It is not sent after its deadline.
 
-class _PendingCommand(msgspec.Struct, frozen=True):
-    """A saga command's protobuf message, queued or in flight to a participant, with the deadline of its caller."""
+        While the participant's circuit breaker is open, an immediate action or a try fails at once. Confirms and
+        compensations are always sent, because they release what the participant holds.
 
-    message: participant_pb2.Command
-    deadline: Deadline
+        Raises:
+            RejectedError: If the participant rejects the command.
+            UnavailableError: If the command had no effect and can be retried.
+            InDoubtError: If the command may have taken effect.
+            PendingError: If an outside system decides later.
+        """
+        ...
+
+    async def drain(self) -> None:
+        """Wait for the commands in flight, at shutdown."""
+        ...
 
 
 class RemoteParticipant:
-    """A saga participant in another process, which receives batched commands over gRPC streams.
-
-    Each command succeeds or fails independently of its batch.
-
-    Actions and completions (confirms and compensations) use separate queues and streams, and completions bypass the
-    circuit breaker. A command that waits for a lock therefore never delays the command that releases it.
-    The participant reports a slow command as pending, so that it does not delay the next batch.
-
-    A prepared transaction holds locks, so commits and rollbacks have their own queue and do not wait for other calls.
+    """A service that performs a saga's actions. It may be the coordinator itself.
 
     Args:
-        policy: The circuit breaker and the hedging policy for this participant.
         coordinator: The name of this service, which the participant asks about expired holds and prepares.
-        call: Sends a batch of command messages with a timeout in seconds, and returns their results in order.
-        clock: The source of time for deadlines.
-        calls_in_flight_max: The maximum number of concurrent calls for actions, and separately for completions.
-        breakpoint_seconds: Added to the upper limit of a call's timeout.
+        transport: Delivers the commands.
+
+    Attributes:
+        runs: The runs of the external steps that are being attempted, by their commands' keys.
     """
 
-    def __init__(
-        self,
-        policy: CallPolicy,
-        coordinator: str,
-        call: SendCommands,
-        clock: Clock,
-        calls_in_flight_max: int,
-        breakpoint_seconds: float = 0.0,
-    ) -> None:
-        self.name = name = policy.peer
-        self._policy = policy
+    def __init__(self, coordinator: str, transport: CommandTransport) -> None:
+        self.runs: dict[BarrierKey, SagaRun[Any]] = {}
         self._coordinator = coordinator
-        self._call = call
-        self._call_timeout_seconds_max = CALL_TIMEOUT_SECONDS_MAX + breakpoint_seconds
-        self._clock = clock
-        self._action_batcher = self._create_batcher(f"call {name}", self._execute_with_breaker, calls_in_flight_max)
-        self._completion_batcher = self._create_batcher(
-            f"call {name} to finish", self._execute_hedged, calls_in_flight_max
-        )
-        self._decision_batcher = self._create_batcher(
-            f"call {name} to decide", self._execute_hedged, TWO_PHASE_CALLS_MAX
-        )
-        # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
-        # commit.
-        self._prepare_batcher = self._create_batcher(f"call {name} to prepare", self._prepare, TWO_PHASE_CALLS_MAX, 1)
-
-    def _create_batcher(
-        self,
-        name: str,
-        execute: BatchHandler[_PendingCommand, bytes],
-        in_flight_max: int,
-        size_max: int = COMMANDS_PER_CALL_MAX,
-    ) -> Batcher[_PendingCommand, bytes]:
-        return Batcher(
-            name,
-            execute,
-            batch_size_max=size_max,
-            queue_size_max=QUEUED_COMMANDS_MAX,
-            in_flight_max=in_flight_max,
-            key=_batch_key,
-            monotonic=self._clock.monotonic,
-        )
-
-    async def drain(self) -> None:
-        """Stop accepting saga commands for the remote service, and wait for those that are queued or in flight."""
-        for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
-            await batcher.drain()
+        self.transport = transport
 
     async def execute(self, activity: RemoteActivity, attempt: ActivityAttempt) -> Any:
-        """Send a saga command to the remote service in the next batch.
-
-        Returns:
-            The action's complete result as JSON built-in types, or None for a confirm or a compensation.
+        """Send a command, and return an action's result as JSON built-in types, or None for another operation.
 
         Raises:
-            RejectedError: If the participant rejects the command, or its request is too large to be sent.
-            UnavailableError: If the command had no effect and can be retried.
-            InDoubtError: If the command may have taken effect.
+            RejectedError: If the request is too large to be sent. `CommandTransport` has the other errors.
         """
-        action, is_action = activity.action, activity.operation is Operation.DO
-        trace_context = save_context()
-        message = participant_pb2.Command(
+        key = BarrierKey(attempt.transaction_id, activity.key, activity.operation)
+        if activity.function is not None and attempt.run is not None:
+            self.runs[key] = attempt.run
+        try:
+            result = await self.transport.execute(self._build_command(activity, attempt), attempt.deadline)
+        finally:
+            self.runs.pop(key, None)
+        return _result_to_json(activity.action, result) if activity.operation is Operation.DO else None
+
+    def _build_command(self, activity: RemoteActivity, attempt: ActivityAttempt) -> participant_pb2.Command:
+        action, trace_context = activity.action, save_context()
+        return participant_pb2.Command(
             transaction_id=attempt.transaction_id,
             action=action.name,
             step=activity.key,
@@ -178,71 +103,36 @@ class RemoteParticipant:
             tracestate=trace_context.get("tracestate", ""),
             baggage=trace_context.get("baggage", ""),
         )
-        result = await self._select_batcher(activity).submit(
-            _PendingCommand(message, attempt.deadline), deadline=attempt.deadline.at
-        )
-        return _result_to_json(action, result) if is_action else None
 
-    def _select_batcher(self, activity: RemoteActivity) -> Batcher[_PendingCommand, bytes]:
-        if activity.mode is ExecutionMode.PREPARE:
-            return self._prepare_batcher if activity.operation is Operation.DO else self._decision_batcher
-        return self._action_batcher if activity.operation is Operation.DO else self._completion_batcher
 
-    async def _execute_with_breaker(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        return await self._policy.attempt(lambda: self._execute_hedged(commands))
+class _OwnActions:
+    """The transport to the coordinator's own actions. As elsewhere, a command goes on when its saga stops waiting."""
 
-    async def _execute_hedged(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        """Send a batch of saga commands, and send it again in parallel (hedging) if the first call is slow.
+    def __init__(self, context: ServiceContext) -> None:
+        self._execute = ActionDispatcher(context.get(ParticipantRuntime), is_local=True).execute
+        self._clock = context.clock
+        self._running: set[asyncio.Task[participant_pb2.Result]] = set()
 
-        Another replica may respond sooner. This is safe because the replicas deduplicate commands in one shared
-        database. After a second call, an outcome that says nothing about the first is reported as in doubt.
-        """
-        attempts = 0
+    async def execute(self, command: participant_pb2.Command, deadline: Deadline) -> bytes:
+        command.time_left_ms = max(round(deadline.remaining_seconds(self._clock.monotonic()) * 1000), 1)
+        task = asyncio.get_running_loop().create_task(execute_command(command, self._execute), context=Context())
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        if isinstance(outcome := parse_result(await asyncio.shield(task)), DockyardError):
+            raise outcome
+        return outcome
 
-        def execute() -> Awaitable[Sequence[CommandOutcome]]:
-            nonlocal attempts
-            attempts += 1
-            return self._execute(commands)
+    async def drain(self) -> None:
+        if self._running:
+            await asyncio.wait(self._running)
 
-        outcomes = await self._policy.command(execute)
-        return (
-            outcomes
-            if attempts == 1
-            else _mark_in_doubt(outcomes, InDoubtError("an earlier attempt may have been applied"))
-        )
 
-    async def _prepare(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        return await self._execute(commands, VOTE_DEADLINE_FRACTION)
-
-    async def _execute(
-        self, commands: Sequence[_PendingCommand], deadline_fraction: float = 1.0
-    ) -> Sequence[CommandOutcome]:
-        """Send a batch of saga commands to the participant, and send it once more if the gRPC stream breaks.
-
-        The call's timeout follows the latest deadline in the batch. Each command also carries its own remaining time,
-        multiplied by `deadline_fraction`.
-        """
-        try:
-            return await self._send(commands, deadline_fraction)
-        except StreamLostError as stream_error:
-            # Another replica may be reachable. The barrier returns the stored result of commands that were applied.
-            try:
-                return _mark_in_doubt(await self._send(commands, deadline_fraction), stream_error)
-            except DockyardError as error:
-                raise stream_error from error
-
-    async def _send(self, commands: Sequence[_PendingCommand], deadline_fraction: float) -> Sequence[CommandOutcome]:
-        now = self._clock.monotonic()
-        remaining_seconds = [command.deadline.remaining_seconds(now) for command in commands]
-        for command, seconds in zip(commands, remaining_seconds, strict=True):
-            command.message.time_left_ms = max(round(seconds * deadline_fraction * 1000), 1)
-        timeout_seconds = min(max(remaining_seconds), self._call_timeout_seconds_max)
-        report_progress(timeout_seconds)
-        results = await self._call([command.message for command in commands], timeout_seconds)
-        return [
-            _to_pending_result(result) if isinstance(result, asyncio.Future) else _parse_result(result)
-            for result in results
-        ]
+def open_participant(context: ServiceContext, name: str) -> RemoteParticipant:
+    """Create a coordinator's client for a participant. The coordinator's own actions run in its process."""
+    if name == context.name:
+        return RemoteParticipant(name, _OwnActions(context))
+    batcher = create_command_batcher(context.grpc_client(name), context.clock, context.settings.breakpoint_seconds)
+    return RemoteParticipant(context.name, batcher)
 
 
 def _check_request(action: Action[Any, Any], request: bytes) -> bytes:
@@ -251,65 +141,6 @@ def _check_request(action: Action[Any, Any], request: bytes) -> bytes:
         return check_size(request, f"the request of {action.name}")
     except PayloadTooLargeError as error:
         raise RejectedError(error.message, code=error.code) from error
-
-
-def _batch_key(command: _PendingCommand) -> Hashable:
-    return command.message.transaction_id, command.message.step
-
-
-def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtError) -> Sequence[CommandOutcome]:
-    """Replace each unavailable outcome of a repeated call, and each rejection that was not stored, with `InDoubtError`.
-
-    They prove only that the last call had no effect. The earlier call, which the saga does not see, may have had one.
-    """
-
-    def convert(outcome: CommandOutcome) -> CommandOutcome:
-        if isinstance(outcome, UnavailableError) and outcome.code == HandlerTimeoutError.default_code:
-            return InDoubtError(outcome.message, code=outcome.code)
-        if isinstance(outcome, UnavailableError) and outcome.code == UnknownContractError.default_code:
-            return InDoubtError(outcome.message, code=outcome.code, retry_after_seconds=get_retry_after(outcome))
-        is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
-        return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome
-
-    return [
-        _map_pending_result(outcome, convert) if isinstance(outcome, BatchResultPendingError) else convert(outcome)
-        for outcome in outcomes
-    ]
-
-
-def _to_pending_result(result: "asyncio.Future[participant_pb2.Result]") -> BatchResultPendingError:
-    """Wrap the future of a slow command in a `BatchResultPendingError` that delivers the parsed outcome later."""
-    outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
-
-    def on_done(_: object) -> None:
-        error = InDoubtError("the service is stopping") if result.cancelled() else result.exception()
-        assert error is None or isinstance(error, DockyardError), "the stream multiplexer raises only DockyardError"
-        outcome.set_result(error or _parse_result(result.result()))
-
-    result.add_done_callback(on_done)
-    return BatchResultPendingError(outcome)
-
-
-def _map_pending_result(
-    pending: BatchResultPendingError, transform: Callable[[CommandOutcome], CommandOutcome]
-) -> BatchResultPendingError:
-    outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
-    pending.outcome.add_done_callback(lambda future: outcome.set_result(transform(future.result())))
-    return BatchResultPendingError(outcome)
-
-
-def _parse_result(result: participant_pb2.Result) -> CommandOutcome:
-    match result.WhichOneof("outcome"):
-        case "result":
-            return result.result
-        case "rejection":
-            rejection = result.rejection
-            details = dict(rejection.details)
-            return RejectedError(rejection.message, code=rejection.code, details=details, is_stored=rejection.stored)
-        case "fault":
-            return _parse_fault(result.fault)
-        case _:
-            return InDoubtError("the participant sent an empty result", code="empty-result")
 
 
 def _result_to_json(action: Action[Any, Any], data: bytes) -> Any:
@@ -323,70 +154,3 @@ def _result_to_json(action: Action[Any, Any], data: bytes) -> Any:
         return action.result_codec.to_json(action.result_codec.receive(data))
     except (InvalidRequestError, UnknownContractError) as error:
         raise unreadable_result_error(error) from error
-
-
-def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
-    if fault.HasField("pending"):
-        time_left_ms = min(max(fault.pending.time_left_ms, 0), WAIT_MAX.total_seconds() * 1000)
-        return PendingError(fault.message, timeout=timedelta(milliseconds=time_left_ms), details=fault.pending.details)
-    error_type = UnavailableError if fault.kind == participant_pb2.FAULT_KIND_UNAVAILABLE else InDoubtError
-    return error_type(fault.message, code=fault.code, retry_after_seconds=fault.retry_after_ms / 1000 or None)
-
-
-def create_remote_participant(
-    peer: GrpcServiceClient, coordinator: str, clock: Clock, calls_in_flight_max: int, breakpoint_seconds: float = 0.0
-) -> RemoteParticipant:
-    """Create the client through which sagas send commands to a remote service, in batches over gRPC streams."""
-    send = _CommandStreams(peer, clock).send
-    return RemoteParticipant(peer.policy, coordinator, send, clock, calls_in_flight_max, breakpoint_seconds)
-
-
-def open_participant(context: ServiceContext, name: str) -> RemoteParticipant:
-    """Create a coordinator's client for a participant. The coordinator's own actions run in its process."""
-    limits = BATCHES_IN_FLIGHT_MAX, context.settings.breakpoint_seconds
-    if name != context.name:
-        return create_remote_participant(context.grpc_client(name), context.name, context.clock, *limits)
-    policy = context.safeguards.call_policy(name, context.clock)
-    return RemoteParticipant(policy, name, _OwnActions(context).send, context.clock, *limits)
-
-
-class _OwnActions:
-    """The coordinator's own participant. As at a remote one, a command goes on when its saga stops waiting for it."""
-
-    def __init__(self, context: ServiceContext) -> None:
-        self._execute = ActionDispatcher(context.get(ParticipantRuntime), is_local=True).execute
-        self._running: set[asyncio.Task[participant_pb2.Result]] = set()
-
-    async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:
-        loop = asyncio.get_running_loop()
-        tasks = [loop.create_task(execute_command(command, self._execute)) for command in commands]
-        for task in tasks:
-            self._running.add(task)
-            task.add_done_callback(self._running.discard)
-        return tasks
-
-
-class _CommandStreams:
-    """Two gRPC streams to one participant: one for actions, and one for confirms and compensations."""
-
-    def __init__(self, peer: GrpcServiceClient, clock: Clock) -> None:
-        stub = peer.stub(participant_pb2_grpc.ParticipantServiceStub)
-        open_stream = partial(stub.Execute, metadata=peer.metadata)
-        self._peer = peer
-        self._clock = clock
-        self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
-        self._action_stream, self._completion_stream = (
-            GrpcCommandMultiplexer(open_stream, participant_pb2.ExecuteRequest) for _ in range(2)
-        )
-
-    async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:
-        sent_at_ms = self._clock.unix_ms()
-        is_action = commands[0].operation == participant_pb2.OPERATION_DO
-        streams = self._action_stream if is_action else self._completion_stream
-        late_timeout_seconds = max(command.time_left_ms for command in commands) / 1000
-        with self._peer.translate_access_errors():
-            results, responded_at_ms = await streams.execute(commands, timeout_seconds, late_timeout_seconds)
-        if responded_at_ms:
-            midpoint_ms = (sent_at_ms + self._clock.unix_ms()) / 2
-            self._skew.set((responded_at_ms - midpoint_ms) / 1000)
-        return results

@@ -214,7 +214,7 @@ class CoordinatorRuntime:
         context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
         context.on_drain(self.scheduler.drain)
         for participant in self.participants.values():
-            context.on_drain(participant.drain)
+            context.on_drain(participant.transport.drain)
 
     async def _run_scheduler(self) -> None:
         """Run sagas, except while this replica is isolated. It then gives up its lease, and the others take over."""

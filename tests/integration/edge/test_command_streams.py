@@ -28,8 +28,9 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServic
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.request_metadata import Deadline
+from dockyard.saga.command_batches import create_command_batcher
 from dockyard.saga.definition import RemoteActivity
-from dockyard.saga.remote_participant import RemoteParticipant, create_remote_participant
+from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.telemetry import metrics, names
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
@@ -90,7 +91,7 @@ def make_multiplexer(peer: grpc.aio.Channel) -> GrpcCommandMultiplexer:
 
 
 def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
-    return create_remote_participant(GrpcServiceClient("hotels", peer), "trips", CLOCK, 1)
+    return RemoteParticipant("trips", create_command_batcher(GrpcServiceClient("hotels", peer), CLOCK))
 
 
 def command(name: str) -> participant_pb2.Command:
@@ -151,7 +152,7 @@ async def test_slow_command_does_not_block_its_participant(peer: grpc.aio.Channe
         await execute(participant, "fast")
         assert not slow.done()
         hotels.release.set()
-    await participant.drain()
+    await participant.transport.drain()
 
 
 async def test_timeout_of_one_command_does_not_close_the_stream(

@@ -6,7 +6,7 @@ import logging
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 import grpc
 import pytest
@@ -652,12 +652,12 @@ async def test_a_stream_that_is_interrupted_in_its_first_write_ends_normally(cau
                 await asyncio.Event().wait()
 
     def add_to(server: grpc.aio.Server) -> None:
-        handlers = {"GetProduct": grpc.unary_stream_rpc_method_handler(watch, Request.FromString)}
+        handlers: Any = {"GetProduct": grpc.unary_stream_rpc_method_handler(watch, Request.FromString)}
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, handlers)])
         servers.append(server)
 
     async with serve_grpc(SERVICE, add_to) as (_, peer):
-        call = peer.unary_stream(f"/{METHOD}")(b"", timeout=WAIT_TIMEOUT_SECONDS)
+        call = cast(Any, peer.unary_stream(f"/{METHOD}"))(b"", timeout=WAIT_TIMEOUT_SECONDS)
         await writing.wait()
         if cause == "shutdown":
             await servers[0].stop(5)

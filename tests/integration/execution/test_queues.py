@@ -68,7 +68,7 @@ def test_updates_of_one_row_with_different_values_wait_together() -> None:
     def name_row(*values: object) -> str:
         error = LockTimeoutError("locked")
         error.__cause__ = StatementError("", "UPDATE hotels SET free = $1 WHERE name = $2", values, None)
-        return executor._name_locked_row(error).row
+        return executor._name_locked_row(error)
 
     assert name_row(1, "alpha") == name_row(2, "alpha") != name_row(1, "beta")
 

@@ -10,6 +10,7 @@ import asyncpg
 import pytest
 import pytest_asyncio
 from sqlalchemy import text
+from sqlalchemy.exc import DBAPIError
 
 from dockyard.db import connection as connections
 from dockyard.db import database as databases
@@ -203,7 +204,7 @@ async def test_commit_fails_after_a_swallowed_error(database: Database) -> None:
             with suppress(asyncpg.PostgresError):
                 await connection.execute(text("SELECT 1 / 0"))
 
-    with pytest.raises(asyncpg.InFailedSQLTransactionError):
+    with pytest.raises(DBAPIError, match="begin_nested"):
         await swallow_error()
     assert await count_rows(database) == 0
 

@@ -254,7 +254,7 @@ MUTANTS = (
     ),
     Mutant(
         "a resent command's rejection hides its first call",
-        "libs/dockyard/saga/remote_participant.py",
+        "libs/dockyard/saga/command_batches.py",
         "if is_unstored_rejection or isinstance",
         "if isinstance",
         (

@@ -7,7 +7,7 @@ from dockyard.errors import InvalidRequestError
 from dockyard.grpc import validation as grpc_validation
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX
 from dockyard.grpc.validation import REPEATED_MESSAGES_MAX, REPEATED_STRINGS_MAX, validate_message
-from dockyard.saga.remote_participant import COMMANDS_PER_CALL_MAX
+from dockyard.saga.command_batches import COMMANDS_PER_CALL_MAX
 from dockyard.v1 import participant_pb2
 from order.domain import LINES_MAX
 from shop.fields import ID

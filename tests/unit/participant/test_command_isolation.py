@@ -25,9 +25,9 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServic
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.runtime.clock import SystemClock
 from dockyard.runtime.request_metadata import Deadline
-from dockyard.saga import remote_participant
+from dockyard.saga.command_batches import create_command_batcher
 from dockyard.saga.definition import RemoteActivity
-from dockyard.saga.remote_participant import create_remote_participant
+from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.v1 import participant_pb2
 from tests.integration.edge.servers import serve_grpc
@@ -69,7 +69,7 @@ class Hotels:
     """A participant that echoes requests, unless the transaction id says otherwise, and a coordinator's client."""
 
     channel: grpc.aio.Channel
-    client: remote_participant.RemoteParticipant
+    client: RemoteParticipant
 
     def __init__(self) -> None:
         self.release = asyncio.Event()
@@ -110,7 +110,8 @@ async def hotels() -> AsyncIterator[Hotels]:
     servicer = ParticipantServicer(hotels.execute, hotels.read_trail, CLOCK, 0.1)
     async with serve_grpc(PARTICIPANT_SERVICE, servicer.add_to, request_bytes_max=BATCH_REQUEST_BYTES_MAX) as served:
         hotels.channel = served[1]
-        hotels.client = create_remote_participant(GrpcServiceClient("hotels", hotels.channel), "trips", CLOCK, 1)
+        batcher = create_command_batcher(GrpcServiceClient("hotels", hotels.channel), CLOCK)
+        hotels.client = RemoteParticipant("trips", batcher)
         yield hotels
 
 
@@ -152,7 +153,7 @@ async def test_slow_commands_do_not_exhaust_the_stream_limit(hotels: Hotels, mon
 
 async def test_pending_command_is_awaited_beyond_the_call_timeout(hotels: Hotels) -> None:
     await hotels.send("connect")
-    hotels.client._call_timeout_seconds_max = 1.0
+    vars(hotels.client.transport)["_call_timeout_seconds_max"] = 1.0
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(hotels.send("slow"))
         await asyncio.wait({slow}, timeout=1.2)

@@ -14,7 +14,6 @@ from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
-    LockTimeoutError,
     OverloadedError,
     RejectedError,
     UnavailableError,
@@ -280,63 +279,9 @@ async def test_drain_finishes_accepted_items_and_rejects_new_ones() -> None:
     assert [task.result() for task in accepted] == [2, 4]
 
 
-class LockedRowBatchHandlers:
-    """Fake batch handlers for a table in which another transaction has locked some rows.
-
-    An item's first character is its row. Setting a row's event in `locks` unblocks its items.
-    """
-
-    def __init__(self, *locks: str) -> None:
-        self.locks = {row: asyncio.Event() for row in locks}
-        self.blocked_batches: list[list[str]] = []
-
-    async def handle_no_wait(self, items: Sequence[str]) -> Sequence[str | DockyardError]:
-        return [LockTimeoutError.for_row(item[0]) if item[0] in self.locks else item for item in items]
-
-    async def handle_blocking(self, items: Sequence[str]) -> Sequence[str | DockyardError]:
-        self.blocked_batches.append(list(items))
-        await self.locks[items[0][0]].wait()
-        return items
-
-
 async def yield_to_loop() -> None:
     for _ in range(10):
         await asyncio.sleep(0)
-
-
-async def test_locked_row_blocks_only_its_items_and_batches_them() -> None:
-    rows = LockedRowBatchHandlers("a", "b")
-    batcher = Batcher("test", rows.handle_no_wait, blocked_handler=rows.handle_blocking, blocked_in_flight_max=2)
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
-        tasks = {item: group.create_task(batcher.submit(item)) for item in ("a1", "c2", "b3", "a4")}
-        await yield_to_loop()
-        assert rows.blocked_batches == [["a1", "a4"], ["b3"]]
-        assert await batcher.submit("c5") == "c5"
-        tasks["a6"] = group.create_task(batcher.submit("a6"))
-        await yield_to_loop()
-        assert [item for item, task in tasks.items() if task.done()] == ["c2"]
-        rows.locks["b"].set()
-        assert await tasks["b3"] == "b3"
-        drained = group.create_task(batcher.drain())
-        await yield_to_loop()
-        assert not drained.done()
-        rows.locks["a"].set()
-    assert rows.blocked_batches[2:] == [["a6"]]
-    assert [task.result() for task in tasks.values()] == list(tasks)
-
-
-async def test_items_blocked_on_an_unknown_row_wait_separately() -> None:
-    waited: list[list[int]] = []
-
-    async def locked(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        raise LockTimeoutError("a lock timeout")
-
-    async def wait(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        waited.append(list(items))
-        return items
-
-    assert await submit_all(Batcher("test", locked, blocked_handler=wait), 1, 2, 3) == [1, 2, 3]
-    assert waited == [[1], [2], [3]]
 
 
 async def test_item_past_its_deadline_is_not_started() -> None:

@@ -16,6 +16,7 @@ from dockyard.grpc.multiplexer import StreamLostError
 from dockyard.participant.action import Action
 from dockyard.resilience.call_policy import COMMAND_HEDGE_DELAY_SECONDS, CallPolicy
 from dockyard.runtime.request_metadata import Deadline
+from dockyard.saga.command_batches import CommandBatcher
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
@@ -56,7 +57,7 @@ class FakeParticipantServer:
         self.timeouts: list[float] = []
         self.clock = ManualClock()
         self.participant = RemoteParticipant(
-            CallPolicy("hotels", self.clock), "trips", self._call, self.clock, 1, breakpoint_seconds
+            "trips", CommandBatcher(CallPolicy("hotels", self.clock), self._call, self.clock, breakpoint_seconds)
         )
 
     async def _call(self, commands: Sequence[Any], timeout_seconds: float) -> Sequence[Any]:
@@ -288,7 +289,7 @@ async def test_drain_finishes_in_flight_commands_and_rejects_new_ones() -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(server.execute(name, name)) for name in ("do prepare", "do immediate")]
         await yield_to_loop()
-        drained = group.create_task(server.participant.drain())
+        drained = group.create_task(server.participant.transport.drain())
         await yield_to_loop()
         assert not drained.done()
         server.gate.set()

@@ -259,7 +259,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         return declared
 
     def _create_executor(self, context: ServiceContext) -> ExternalExecutor:
-        return ExternalExecutor(context, self._functions)
+        has_hooks = self._functions.has_hooks or self._finder is not None
+        return ExternalExecutor(context, self._functions, has_hooks=has_hooks, is_private=self.is_private)
 
     def _create_recovery(self, context: ServiceContext) -> CallRecovery:
         return CallRecovery(context, context.get(self._create_executor))

@@ -5,26 +5,39 @@ idempotency record of a step's action serves as the lock of that step.
 """
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from msgspec.structs import replace
 from sqlalchemy import text
 
+from dockyard.core.context import ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
-from dockyard.db.connection import Connection
+from dockyard.db.connection import Connection, Rows
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.fingerprints import Fingerprint
+from dockyard.execution.postgres_barrier import may_be_purged_sql
 from dockyard.execution.results import NO_EFFECT, PendingAnswer, StoredResult
 from dockyard.messaging.dead_letters import FORGET_CALL_FAILURES
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
+from dockyard.runtime.batching import Batcher
 
 _WRITTEN = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
+_WRITTEN_ARRAYS = """
+    :transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints, :kinds, :arguments,
+    :attempted
+"""
+_WRITTEN_PARAMETERS = (
+    *text_arrays("transaction_ids", "steps", "operations", "modes", "coordinators", "kinds", "actions"),
+    *bytea_arrays("fingerprints", "arguments"),
+    *integer_arrays("timeouts_ms"),
+    *boolean_arrays("attempted"),
+)
 COLUMNS = f"""
     {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts,
     CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END,
@@ -71,8 +84,7 @@ UPSERT_CALLS = text(
     INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
     SELECT {_WRITTEN}, action, new_attempts,
            CASE WHEN attempted OR key_age > 0 THEN now() - make_interval(secs => key_age) END
-      FROM unnest(:transaction_ids, :steps, :operations, :modes, :coordinators, :timeouts_ms, :fingerprints, :kinds,
-                  :arguments, :attempted, :actions, :new_attempts, CAST(:key_ages AS float8[]))
+      FROM unnest({_WRITTEN_ARRAYS}, :actions, :new_attempts, CAST(:key_ages AS float8[]))
            AS calls ({_WRITTEN}, action, new_attempts, key_age)
     ON CONFLICT (transaction_id, step, operation) DO UPDATE
        SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
@@ -82,34 +94,65 @@ UPSERT_CALLS = text(
            first_attempted_at = coalesce(external_calls.first_attempted_at, excluded.first_attempted_at),
            attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
     """  # noqa: S608  # Only constants are interpolated.
-).bindparams(
-    *text_arrays("transaction_ids", "steps", "operations", "modes", "coordinators", "kinds", "actions"),
-    *bytea_arrays("fingerprints", "arguments"),
-    *integer_arrays("timeouts_ms", "new_attempts"),
-    *boolean_arrays("attempted"),
-)
-# The coordinator of a call that was pending or has failed must be told, because its saga may be waiting or parked. A
-# call that an event has started publishes its result instead.
-# The retention period of its idempotency record starts again, because the call may have been unfinished for longer.
-DELETE_CALLS = text(
-    """
-    WITH deleted AS (
-        DELETE FROM dockyard.external_calls AS calls
-         USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
-         WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
-        RETURNING calls.transaction_id, calls.step, coordinator,
-                  greatest(pending_until, CASE WHEN call_id IS NOT NULL THEN now() + '1 day' END) AS tell_until
-    ), renewed AS (
-        UPDATE dockyard.barrier SET created_at = now() FROM deleted
-         WHERE (barrier.transaction_id, barrier.step, operation) = (deleted.transaction_id, deleted.step, 'do')
-           AND tell_until IS NOT NULL
+).bindparams(*_WRITTEN_PARAMETERS, *integer_arrays("new_attempts"))
+# Claims the keys of the actions that have no record yet, and begins their first attempts. It skips the others.
+BEGIN_NEW_CALLS = text(
+    f"""
+    WITH new AS (
+        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions) AS new ({_WRITTEN}, action)
+         WHERE NOT {may_be_purged_sql("transaction_id")} AND NOT EXISTS (
+               SELECT FROM dockyard.barrier
+                WHERE (transaction_id, step, operation) = (new.transaction_id, new.step, 'do'))
+    ), claimed AS (
+        INSERT INTO dockyard.barrier
+               (transaction_id, step, operation, fingerprint, inserted_by, mode, action, coordinator)
+        SELECT transaction_id, step, 'do', fingerprint, 'do', mode, action, coordinator FROM new
+         ORDER BY transaction_id COLLATE "C", step COLLATE "C"
+        ON CONFLICT DO NOTHING RETURNING transaction_id, step
     )
-    INSERT INTO dockyard.coordinator_wakes (coordinator, transaction_id, expires_at)
-    SELECT coordinator, transaction_id, tell_until FROM deleted
-     WHERE tell_until IS NOT NULL AND coordinator <> '' AND NOT EXISTS (
-           SELECT FROM dockyard.deferred_events WHERE (transaction_id, step) = (deleted.transaction_id, deleted.step))
-    """
-).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
+    INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
+    SELECT {_WRITTEN}, action, 1, now() FROM new JOIN claimed USING (transaction_id, step)
+    RETURNING transaction_id, step
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*_WRITTEN_PARAMETERS)
+# Replaces unfinished calls with their results. It locks each step and then its call, as `LOCK_UNFINISHED` does.
+# The coordinator of a call that was pending or has failed must be told, because its saga may be waiting or parked. A
+# call that an event has started publishes its result instead. The retention period of such a call's idempotency record
+# starts again, because the call may have been unfinished for longer.
+_END_CALLS = """
+    WITH ended AS MATERIALIZED (
+        SELECT given.*, calls.coordinator, pending_since, pending_message,
+               greatest(pending_until, CASE WHEN call_id IS NOT NULL THEN now() + '1 day' END) AS tell_until
+          FROM unnest(:transaction_ids, :steps, :operations, :results)
+               AS given (transaction_id, step, operation, result)
+          JOIN dockyard.external_calls AS calls USING (transaction_id, step, operation)
+          JOIN dockyard.barrier USING (transaction_id, step)
+         WHERE transaction_id = ANY(:transaction_ids) AND barrier.operation = 'do' AND {condition}
+         ORDER BY barrier.transaction_id, barrier.step FOR UPDATE OF barrier, calls {waiting}
+    ), deleted AS (
+        DELETE FROM dockyard.external_calls AS calls USING ended
+         WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
+    ), stored AS (
+        UPDATE dockyard.barrier
+           SET result = CASE barrier.operation WHEN ended.operation THEN ended.result ELSE barrier.result END,
+               created_at = CASE WHEN tell_until IS NULL THEN created_at ELSE now() END
+          FROM ended
+         WHERE (barrier.transaction_id, barrier.step) = (ended.transaction_id, ended.step)
+           AND (barrier.operation = ended.operation OR barrier.operation = 'do' AND tell_until IS NOT NULL)
+    ), told AS (
+        INSERT INTO dockyard.coordinator_wakes (coordinator, transaction_id, expires_at)
+        SELECT coordinator, transaction_id, tell_until FROM ended
+         WHERE tell_until IS NOT NULL AND coordinator <> '' AND NOT EXISTS (
+               SELECT FROM dockyard.deferred_events WHERE (transaction_id, step) = (ended.transaction_id, ended.step))
+    )
+    SELECT transaction_id, step, operation, pending_since, pending_message FROM ended
+"""
+END_CALLS, END_SIMPLE_CALLS = (
+    text(_END_CALLS.format(condition=condition, waiting=waiting)).bindparams(
+        *text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results")
+    )
+    for condition, waiting in (("true", ""), ("pending_since IS NULL", "SKIP LOCKED"))
+)
 RELEASE_WAITING = text(
     f"UPDATE dockyard.external_calls SET leased_until = '-infinity', {FORGET_CALL_FAILURES}"  # noqa: S608
     f" WHERE {_IN_STEPS} AND error <> ''"
@@ -184,6 +227,36 @@ class StepRecords:
         return StepState(status, self.is_held, Operation.UNDO in self.results, started, is_pending)
 
 
+class CallWriter:
+    """The writer of the intents and results that need no transaction, for all external actions of a service.
+
+    Each is one statement, which concurrent calls share. That needs no opt-in, because no application code runs.
+
+    Attributes:
+        intents: Begins a new action. Its result is False if the step has a record, which then decides what follows.
+        results: Stores a call's result. Its result is False if the call is locked, was pending or has finished.
+    """
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self.intents: Batcher[UnfinishedCall, bool] = Batcher(
+            "call intents", self._begin, key=lambda call: call.command.step_key
+        )
+        self.results: Batcher[tuple[ActionCommand, StoredResult], bool] = Batcher(
+            "call results", self._end, key=lambda item: item[0].step_key
+        )
+
+    async def _begin(self, calls: Sequence[UnfinishedCall]) -> list[bool]:
+        values = {**_call_columns(calls), "attempted": [True] * len(calls)}
+        begun = set(map(tuple, await self._context.write_own_rows(BEGIN_NEW_CALLS, values)))
+        return [call.command.step_key in begun for call in calls]
+
+    async def _end(self, results: Sequence[tuple[ActionCommand, StoredResult]]) -> list[bool]:
+        rows = await self._context.write_own_rows(END_SIMPLE_CALLS, _result_columns(dict(results)))
+        ended = _to_pending_answers(rows)
+        return [command.key in ended for command, _ in results]
+
+
 async def lock_steps(connection: Connection, commands: Sequence[ActionCommand]) -> None:
     """Lock the commands' steps until the transaction ends. Only a later statement sees what the last owner wrote."""
     if commands:
@@ -210,11 +283,14 @@ async def lock_unfinished(
     connection: Connection, commands: Sequence[ActionCommand]
 ) -> dict[BarrierKey, PendingAnswer | None]:
     """Lock those of the commands' steps that have unfinished calls, and return each call's first pending answer."""
-    rows = await connection.execute(LOCK_UNFINISHED, step_columns(commands))
-    return {
-        BarrierKey(transaction_id, step, Operation(operation)): since and PendingAnswer(since, message)
-        for transaction_id, step, operation, since, message in rows
-    }
+    return _to_pending_answers(await connection.execute(LOCK_UNFINISHED, step_columns(commands))) if commands else {}
+
+
+async def end_calls(
+    connection: Connection, results: Mapping[ActionCommand, StoredResult]
+) -> dict[BarrierKey, PendingAnswer | None]:
+    """Replace calls with their results. Return the first pending answer of each call that was still unfinished."""
+    return _to_pending_answers(await connection.execute(END_CALLS, _result_columns(results))) if results else {}
 
 
 async def save_calls(
@@ -223,17 +299,9 @@ async def save_calls(
     """Insert or update unfinished calls. With `will_call`, an attempt of each begins, unless it waits or is parked."""
     if not calls:
         return
-    commands = [call.command for call in calls]
     begins = [will_call and call.kind is not None and not call.is_parked for call in calls]
     values = {
-        **_key_columns(commands),
-        "actions": [command.action.name for command in commands],
-        "modes": [command.mode.value for command in commands],
-        "coordinators": [command.coordinator for command in commands],
-        "timeouts_ms": [command.hold_timeout_ms for command in commands],
-        "fingerprints": [command.claim_request.fingerprint.stored for command in commands],
-        "kinds": [call.kind and call.kind.value for call in calls],
-        "arguments": [call.argument for call in calls],
+        **_call_columns(calls),
         "attempted": [call.attempted or is_new for call, is_new in zip(calls, begins, strict=True)],
         "new_attempts": list(map(int, begins)),
         "key_ages": [max(call.key_age_seconds, 0.0) for call in calls],
@@ -242,14 +310,34 @@ async def save_calls(
     await connection.execute(UPSERT_CALLS, values)
 
 
-async def delete_calls(connection: Connection, commands: Sequence[ActionCommand]) -> None:
-    """Delete the calls of commands that now have a result, and with them the stored requests."""
-    await connection.execute(DELETE_CALLS, _key_columns(commands))
-
-
 async def release_waiting(connection: Connection, commands: Sequence[ActionCommand]) -> None:
     """End the backoff or parking of the commands that have waited for these pending actions, which now have results."""
     await connection.execute(RELEASE_WAITING, step_columns(commands))
+
+
+def _to_pending_answers(rows: Rows) -> dict[BarrierKey, PendingAnswer | None]:
+    return {
+        BarrierKey(transaction_id, step, Operation(operation)): since and PendingAnswer(since, message)
+        for transaction_id, step, operation, since, message in rows
+    }
+
+
+def _call_columns(calls: Collection[UnfinishedCall]) -> dict[str, list[Any]]:
+    commands = [call.command for call in calls]
+    return {
+        **_key_columns(commands),
+        "actions": [command.action.name for command in commands],
+        "modes": [command.mode.value for command in commands],
+        "coordinators": [command.coordinator for command in commands],
+        "timeouts_ms": [command.hold_timeout_ms for command in commands],
+        "fingerprints": [command.claim_request.fingerprint.stored for command in commands],
+        "kinds": [call.kind and call.kind.value for call in calls],
+        "arguments": [call.argument for call in calls],
+    }
+
+
+def _result_columns(results: Mapping[ActionCommand, StoredResult]) -> dict[str, list[Any]]:
+    return {**_key_columns(list(results)), "results": [result.encode() for result in results.values()]}
 
 
 def _key_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:

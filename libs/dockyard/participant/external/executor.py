@@ -24,8 +24,8 @@ from dockyard.execution.executor import Executor
 from dockyard.execution.results import Outcome, StoredResult, encode_result, to_stored
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import Invocation, run_handler
-from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.call_table import UnfinishedCall
+from dockyard.participant.action_command import ActionCommand, OutcomeListeners
+from dockyard.participant.external.call_table import CallWriter, UnfinishedCall
 from dockyard.participant.external.failures import FailureRecorder, parked_error
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
@@ -36,7 +36,14 @@ from dockyard.participant.external.functions import (
 )
 from dockyard.participant.external.pending import check_pending
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.external.transactions import AttemptRunning, CallRecorder, CompletedCall, Progress, Waiting
+from dockyard.participant.external.transactions import (
+    Answer,
+    AttemptRunning,
+    CallRecorder,
+    CompletedCall,
+    Progress,
+    Waiting,
+)
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import collect_failed_attempts, current_request, use_request_metadata
@@ -63,13 +70,22 @@ def call_failpoints(service: str) -> tuple[str, str]:
 class ExternalExecutor:
     """The executor of one external action in a running service.
 
+    Args:
+        context: The running service.
+        functions: What the service has declared.
+        has_hooks: True if a hook may run in the transaction of an intent or a result. Otherwise these are batched
+            without `group_commit`, and usually need only one statement.
+        is_private: True if no choreography rule can run the action, and wait for its result.
+
     Attributes:
         functions: What the service has declared.
         recorder: Writes the intents and results.
         failures: Writes the failed attempts.
     """
 
-    def __init__(self, context: ServiceContext, functions: DeclaredFunctions) -> None:
+    def __init__(
+        self, context: ServiceContext, functions: DeclaredFunctions, *, has_hooks: bool, is_private: bool
+    ) -> None:
         self.recorder = CallRecorder(functions)
         self.failures = FailureRecorder(context)
         self._context = context
@@ -80,11 +96,13 @@ class ExternalExecutor:
         self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
         context.on_drain(self._drain)
         self._two_phase = TwoPhaseResource(context, name, self.recorder.vote)
-        group_commit = functions.options.group_commit
+        self._writer = None if has_hooks else context.get(CallWriter)
+        self._listeners = None if is_private else context.get(OutcomeListeners)
+        group_commit = functions.options.group_commit or not has_hooks
         self._begins: Executor[ActionCommand, Progress] = Executor(
             context, f"begin {name}", partial(self.recorder.begin, will_call=True), group_commit=group_commit
         )
-        self._finishes: Executor[CompletedCall, Outcome] = Executor(
+        self._finishes: Executor[CompletedCall, Answer] = Executor(
             context,
             f"finish {name}",
             self.recorder.finish,
@@ -121,9 +139,7 @@ class ExternalExecutor:
     async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
         with use_context(command.trace_context):
             ends_at = self._end_of_new_attempt()
-            progress = await self._begins.submit(
-                command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
-            )
+            progress = await self._begin(command, deadline_at)
             if isinstance(progress, Exception):
                 raise progress
             with _reporting_in_doubt(command):
@@ -139,6 +155,26 @@ class ExternalExecutor:
                 if isinstance(progress, UnfinishedCall):
                     return await self._attempt(progress, deadline_at, ends_at)
                 return progress
+
+    async def _begin(self, command: ActionCommand, deadline_at: float) -> Progress:
+        is_action = command.operation is Operation.DO and command.mode is ExecutionMode.IMMEDIATE
+        if self._writer and is_action and not command.is_choreographed:  # A rule has already recorded its intent.
+            call = UnfinishedCall(command, CallKind.EXECUTE, command.action.request_codec.encode(command.request))
+            if await self._writer.intents.submit(call, deadline=deadline_at):
+                return call
+        return await self._begins.submit(
+            command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
+        )
+
+    async def _finish(self, completed: CompletedCall) -> StoredResult:
+        command, answer = completed.call.command, completed.result
+        writer = self._writer if completed.hold is None and not self._listeners else None
+        if writer and isinstance(answer, StoredResult) and await writer.results.submit((command, answer)):
+            return answer
+        answer = await self._finishes.submit(completed, key=command.step_key)
+        if isinstance(answer, PendingError):
+            raise answer
+        return answer
 
     def _end_of_new_attempt(self) -> float:
         """Return the monotonic time by which an attempt that begins now must end, because another may then begin."""
@@ -169,11 +205,7 @@ class ExternalExecutor:
         is_poll = call.reference and CallKind.POLL in self.functions.by_kind
         attempt = dataclasses.replace(call, kind=CallKind.POLL) if is_poll else call
         async with self._recording_failure(call.command, attempt.kind, ends_at):
-            result = await self._call(attempt, deadline_at, ends_at)
-            outcome = await self._finishes.submit(CompletedCall(call, result), key=call.command.step_key)
-            if isinstance(outcome, Exception):
-                raise outcome
-        return outcome
+            return await self._finish(CompletedCall(call, await self._call(attempt, deadline_at, ends_at)))
 
     @asynccontextmanager
     async def _recording_failure(
@@ -223,11 +255,11 @@ class ExternalExecutor:
                 raise outcome
             return outcome
 
-    async def _call(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult | PendingError:
+    async def _call(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> Answer:
         """Call the outside system, and return the result to store. Only an action or a try can be rejected."""
         before_call, after_call = call_failpoints(self._context.name)
         failpoint(before_call)
-        result: StoredResult | PendingError
+        result: Answer
         with collect_failed_attempts() as attempts:
             try:
                 result = await self._call_function(call, deadline_at, ends_at)
@@ -240,7 +272,9 @@ class ExternalExecutor:
                 result = answer
         self.failures.note_success(call.kind)
         failpoint(after_call)
-        return result if isinstance(result, PendingError) else replace(result, failed_attempts=tuple(attempts))
+        if isinstance(result, PendingError):
+            return result
+        return replace(result, failed_attempts=tuple(attempts), finished_at=self._context.clock.now())
 
     async def _call_function(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult:
         assert call.kind is not None, "a waiting command has no call"

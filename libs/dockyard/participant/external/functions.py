@@ -156,6 +156,11 @@ class DeclaredFunctions:
         return self.timeout_seconds + ATTEMPT_MARGIN_SECONDS
 
     @property
+    def has_hooks(self) -> bool:
+        """True if a function of the application commits with an intent or with a result."""
+        return bool(self.on_pending) or any(item.before_hook or item.after_hook for item in self.by_kind.values())
+
+    @property
     def lacks_poll(self) -> bool:
         """True if the action could be polled only by repeating a request whose key expires."""
         return self.key_lifetime is not None and CallKind.POLL not in self.by_kind

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Annotated
 
 from fastapi import APIRouter
+from msgspec.structs import replace
 from pydantic import Field, JsonValue
 from sqlalchemy import text
 
@@ -104,9 +105,8 @@ class CallResolver:
             entry = await record_action(unit.connection, RECORD_CALL_ACTION, action_type, call_id, body)
             if took_effect or call.command.operation is Operation.DO:
                 stored = _to_result(call, result) if took_effect else NO_EFFECT_REJECTION
-                (outcome,) = await executor.recorder.finish(unit, [CompletedCall(call, stored)])
-                if isinstance(outcome, Exception):
-                    raise outcome
+                stored = replace(stored, finished_at=self._context.clock.now())
+                await executor.recorder.finish(unit, [CompletedCall(call, stored)])
             else:
                 values = {"id": call.command.transaction_id, "step": call.command.step}
                 await unit.connection.execute(RESTART_CALL, values)

@@ -20,6 +20,7 @@ from dockyard.execution.results import (
     CANCELLED_IN_DOUBT,
     NO_EFFECT,
     Outcome,
+    PendingAnswer,
     StoredResult,
     from_outcome,
     is_unanswered,
@@ -35,6 +36,9 @@ from dockyard.participant.external.pending import WakeSender, mark_pending
 from dockyard.participant.external.plan import CallKind, NoCall, RepeatCall, StartCall, WaitFor, decide
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds
 from dockyard.transaction import Transaction
+
+# What an outside system has answered.
+Answer = StoredResult | PendingError
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +68,14 @@ class CompletedCall:
     """A call that has returned, with the result to store for its command, or the answer that it is pending."""
 
     call: UnfinishedCall
-    result: StoredResult | PendingError
+    result: Answer
+
+    @property
+    def hold(self) -> bytes | None:
+        """The encoded result if the call is a try that has succeeded, and otherwise None."""
+        if self.call.kind is CallKind.TRY and isinstance(self.result, StoredResult) and not self.result.code:
+            return self.result.payload or b""
+        return None
 
 
 # What a command needs after `begin`: nothing more, a call, another command's result, or the end of an attempt.
@@ -109,36 +120,31 @@ class CallRecorder:
         await self._save_progress(unit, changed, steps, will_call=will_call)
         return [progress[command] for command in commands]
 
-    async def finish(self, unit: UnitOfWork, completed: Sequence[CompletedCall]) -> list[Outcome]:
-        """Store the results of calls. A command that another process has finished meanwhile keeps its result."""
-        commands = [item.call.command for item in completed]
-        unfinished = await call_table.lock_unfinished(unit.connection, commands)
-        late = [command for command in commands if command.key not in unfinished]
+    async def finish(self, unit: UnitOfWork, completed: Sequence[CompletedCall]) -> list[Answer]:
+        """Store the answers of calls. A command that another process has finished meanwhile keeps its result.
+
+        Raises:
+            DockyardError: If a hook refuses. The caller must roll back.
+        """
+        answers = {item.call.command: item.result for item in completed}
+        results = {command: answer for command, answer in answers.items() if isinstance(answer, StoredResult)}
+        pending = [command for command in answers if command not in results]
+        unfinished = await self._end_calls(unit, results) | await call_table.lock_unfinished(unit.connection, pending)
+        late = [command for command in answers if command.key not in unfinished]
         steps = await call_table.load_steps(unit.connection, late)
-        outcomes: dict[ActionCommand, Outcome] = {
-            command: steps[command.step_key].results.get(command.operation) or NO_EFFECT for command in late
-        }
+        answers |= {command: steps[command.step_key].results.get(command.operation) or NO_EFFECT for command in late}
         new = [item for item in completed if item.call.command.key in unfinished]
         was_pending = {key for key, answer in unfinished.items() if answer}
-        outcomes |= await self._run_after_hooks(unit, new, was_pending)
-        results: dict[ActionCommand, StoredResult] = {}
-        holds = []
-        for call, result in [(item.call, item.result) for item in new if item.call.command not in outcomes]:
-            command = call.command
-            if isinstance(result, PendingError):
-                outcomes[command] = await mark_pending(unit.connection, call, result)
-                if command.key not in was_pending:
-                    await unit.context.get(OutcomeListeners).notify(unit, [(command.key, outcomes[command])])
-                continue
-            outcomes[command] = results[command] = structs.replace(result, pending=unfinished[command.key])
-            if call.kind is CallKind.TRY and not result.code:
-                holds.append((command, result.payload or b""))
-        await self._end_calls(unit, results)
+        for error in (await self._run_after_hooks(unit, new, was_pending)).values():
+            raise error
+        for item in new:
+            if isinstance(item.result, PendingError):
+                answers[item.call.command] = await mark_pending(unit.connection, item.call, item.result)
+        holds = [(item.call.command, item.hold) for item in new if item.hold is not None]
         await add_holds(unit.context, unit.connection, holds)
-        if decided := [command for command, result in results.items() if result.pending]:
-            await call_table.release_waiting(unit.connection, decided)
-            unit.after_commit(unit.context.get(WakeSender).notify)
-        return [outcomes[command] for command in commands]
+        known = {*late, *(command for command in pending if command.key in was_pending)}
+        await self._notify(unit, {command: answer for command, answer in answers.items() if command not in known})
+        return list(answers.values())
 
     async def vote(self, unit: UnitOfWork, command: ActionCommand) -> tuple[Outcome, bool]:
         """Record the confirm of a held action in the transaction that two-phase commit will prepare.
@@ -238,23 +244,33 @@ class CallRecorder:
         barrier = unit.context.safeguards.barrier(unit.connection)
         await barrier.store_results([(command.key, result.encode()) for command, result in immediate.items()])
         await barrier.release([command.key for command in failed])
-        await self._end_calls(unit, ended)
+        now = unit.context.clock.now()
+        await self._end_calls(
+            unit, {command: structs.replace(item, finished_at=now) for command, item in ended.items()}
+        )
+        await self._notify(unit, ended)
         await call_table.save_calls(unit.connection, calls, self._functions.attempt_seconds_max, will_call=will_call)
         released = [call.command for call in calls if call.kind in {CallKind.CONFIRM, CallKind.CANCEL}]
         await delete_holds(unit.connection, released)
 
-    async def _end_calls(self, unit: UnitOfWork, results: dict[ActionCommand, StoredResult]) -> None:
-        """Replace unfinished calls with their results, and publish the events that have waited for them."""
-        if not results:
-            return
-        await call_table.delete_calls(unit.connection, list(results))
-        barrier = unit.context.safeguards.barrier(unit.connection)
-        now = unit.context.clock.now()
-        await barrier.store_results(
-            [(command.key, structs.replace(result, finished_at=now).encode()) for command, result in results.items()]
-        )
-        outcomes = [(command.key, from_outcome(result, self._codec)) for command, result in results.items()]
-        await unit.context.get(OutcomeListeners).notify(unit, outcomes)
+    async def _end_calls(
+        self, unit: UnitOfWork, results: Mapping[ActionCommand, StoredResult]
+    ) -> dict[BarrierKey, PendingAnswer | None]:
+        """Do what `call_table.end_calls` does, and let the work continue that has waited for a pending action."""
+        ended = await call_table.end_calls(unit.connection, results)
+        if decided := [command for command in results if ended.get(command.key)]:
+            await unit.context.safeguards.barrier(unit.connection).store_results(
+                [(item.key, structs.replace(results[item], pending=ended[item.key]).encode()) for item in decided]
+            )
+            await call_table.release_waiting(unit.connection, decided)
+            unit.after_commit(unit.context.get(WakeSender).notify)
+        return ended
+
+    async def _notify(self, unit: UnitOfWork, answers: Mapping[ActionCommand, Answer]) -> None:
+        """Publish the events that have waited for these answers."""
+        if answers:
+            outcomes = [(command.key, from_outcome(answer, self._codec)) for command, answer in answers.items()]
+            await unit.context.get(OutcomeListeners).notify(unit, outcomes)
 
     async def _run_before_hooks(
         self, unit: UnitOfWork, calls: Sequence[UnfinishedCall]
