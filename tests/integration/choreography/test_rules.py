@@ -11,7 +11,7 @@ import pytest_asyncio
 from pydantic import BaseModel, PositiveInt
 from sqlalchemy import text
 
-from dockyard import Action, RejectedError, Service, ServiceSettings, Topic, Transaction, UnavailableError
+from dockyard import Action, ExternalCall, RejectedError, Service, ServiceSettings, Topic, Transaction, UnavailableError
 from dockyard.choreography import ActionRule, CompensationRule, Publish
 from dockyard.choreography.declarations import Rule
 from dockyard.choreography.runner import CompensationRejectedError
@@ -276,6 +276,20 @@ def test_rules_must_be_the_services_own_and_unambiguous() -> None:
 
 async def never_called(tx: object, request: RoomRequest) -> Reservation:
     raise NotImplementedError
+
+
+async def test_a_rule_publishes_the_result_of_an_outside_call_without_hooks(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("hotels")
+
+    @service.external_action(RESERVE_ROOM)
+    async def reserve(call: ExternalCall, request: RoomRequest) -> Reservation:
+        return Reservation(100)
+
+    service.choreography(RULES[:1], coordinator="trips")  # It starts after the action.
+    async with service.running(settings.model_copy(update={"recovery_min_age_seconds": 0}), background_tasks=False):
+        await deliver(service, TRIPS, ("a", TripRequested()))
+        await reserve.recover()
+        assert await read_outbox(service, OUTCOMES) == [("a", Outcome("reserved for 100"))]
 
 
 class AlwaysPending(ActionHandler[RoomRequest, Reservation]):

@@ -129,7 +129,7 @@ def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[C
     """
     if state.prepared is not None:
         return [(state, DONE)]
-    claim, _ = _claim(state, Operation.DO, behaviour)
+    claim, _ = claim_key(state, Operation.DO, behaviour)
     results = _execute(state, Operation.DO, ExecutionMode.PREPARE, behaviour)
     if known_result(claim) is not None:
         return results
@@ -169,20 +169,20 @@ def _execute(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> list[CommandDeliveryOutcome]:
     """Return the possible (state, response) pairs after a modelled service deduplicates and runs a command."""
-    claim, claimed = _claim(state, operation, behaviour)
+    claim, claimed = claim_key(state, operation, behaviour)
     known = known_result(claim)
     if known is not None:
-        return [_store_result(state, claimed, claim, operation, known)]
+        return [store_result(state, claimed, claim, operation, known)]
     work_results = (
         _provider_work(claimed, operation, mode) if behaviour.calls_provider else _local_work(claimed, operation, mode)
     )
     return [
-        (after, NO_RESPONSE) if result is None else _store_result(state, after, claim, operation, result)
+        (after, NO_RESPONSE) if result is None else store_result(state, after, claim, operation, result)
         for after, result in work_results
     ]
 
 
-def _claim(
+def claim_key(
     state: ParticipantState, operation: Operation, behaviour: ParticipantBehaviour
 ) -> tuple[BarrierVerdict, ParticipantState]:
     """Model the idempotency check of a command: return the verdict, such as duplicate, and the state with its rows."""
@@ -197,7 +197,7 @@ def _claim(
     return evaluate_claim(request, own is None, do is None, own, suspended), claimed
 
 
-def _store_result(
+def store_result(
     before: ParticipantState,
     after: ParticipantState,
     claim: BarrierVerdict,

@@ -96,13 +96,14 @@ UPSERT_CALLS = text(
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*_WRITTEN_PARAMETERS, *integer_arrays("new_attempts"))
 # Claims the keys of the actions that have no record yet, and begins their first attempts. It skips the others.
+# This statement and the next have cached plans. Their conditions allow only lookups by key, however small a table is.
 BEGIN_NEW_CALLS = text(
     f"""
     WITH new AS (
         SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions) AS new ({_WRITTEN}, action)
-         WHERE NOT {may_be_purged_sql("transaction_id")} AND NOT EXISTS (
-               SELECT FROM dockyard.barrier
-                WHERE (transaction_id, step, operation) = (new.transaction_id, new.step, 'do'))
+         WHERE NOT {may_be_purged_sql("transaction_id")} AND (
+               SELECT true FROM dockyard.barrier
+                WHERE (transaction_id, step, operation) = (new.transaction_id, new.step, 'do')) IS NULL
     ), claimed AS (
         INSERT INTO dockyard.barrier
                (transaction_id, step, operation, fingerprint, inserted_by, mode, action, coordinator)
@@ -125,13 +126,15 @@ _END_CALLS = """
                greatest(pending_until, CASE WHEN call_id IS NOT NULL THEN now() + '1 day' END) AS tell_until
           FROM unnest(:transaction_ids, :steps, :operations, :results)
                AS given (transaction_id, step, operation, result)
-          JOIN dockyard.external_calls AS calls USING (transaction_id, step, operation)
-          JOIN dockyard.barrier USING (transaction_id, step)
-         WHERE transaction_id = ANY(:transaction_ids) AND barrier.operation = 'do' AND {condition}
-         ORDER BY barrier.transaction_id, barrier.step FOR UPDATE OF barrier, calls {waiting}
+         CROSS JOIN LATERAL (
+               SELECT calls.* FROM dockyard.barrier JOIN dockyard.external_calls AS calls USING (transaction_id, step)
+                WHERE (transaction_id, step, barrier.operation, calls.operation)
+                    = (given.transaction_id, given.step, 'do', given.operation) AND {condition}
+                  FOR UPDATE OF barrier, calls {waiting}) AS calls
     ), deleted AS (
         DELETE FROM dockyard.external_calls AS calls USING ended
          WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
+           AND calls.transaction_id = ANY(:transaction_ids)
     ), stored AS (
         UPDATE dockyard.barrier
            SET result = CASE barrier.operation WHEN ended.operation THEN ended.result ELSE barrier.result END,
@@ -139,11 +142,13 @@ _END_CALLS = """
           FROM ended
          WHERE (barrier.transaction_id, barrier.step) = (ended.transaction_id, ended.step)
            AND (barrier.operation = ended.operation OR barrier.operation = 'do' AND tell_until IS NOT NULL)
+           AND barrier.transaction_id = ANY(:transaction_ids)
     ), told AS (
         INSERT INTO dockyard.coordinator_wakes (coordinator, transaction_id, expires_at)
         SELECT coordinator, transaction_id, tell_until FROM ended
-         WHERE tell_until IS NOT NULL AND coordinator <> '' AND NOT EXISTS (
-               SELECT FROM dockyard.deferred_events WHERE (transaction_id, step) = (ended.transaction_id, ended.step))
+         WHERE tell_until IS NOT NULL AND coordinator <> '' AND 0 = (
+               SELECT count(*) FROM dockyard.deferred_events
+                WHERE (transaction_id, step) = (ended.transaction_id, ended.step))
     )
     SELECT transaction_id, step, operation, pending_since, pending_message FROM ended
 """
@@ -337,7 +342,8 @@ def _call_columns(calls: Collection[UnfinishedCall]) -> dict[str, list[Any]]:
 
 
 def _result_columns(results: Mapping[ActionCommand, StoredResult]) -> dict[str, list[Any]]:
-    return {**_key_columns(list(results)), "results": [result.encode() for result in results.values()]}
+    commands = sorted(results, key=lambda command: command.key)  # The order in which their steps are locked.
+    return {**_key_columns(commands), "results": [results[command].encode() for command in commands]}
 
 
 def _key_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:

@@ -1,0 +1,177 @@
+"""Tests of the default paths: a rejection without a savepoint, and outside calls that share single statements."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+from prometheus_client import REGISTRY
+
+from dockyard import Action, ExternalCall, RejectedError, Saga, SagaRun, Service, Transaction, UnavailableError
+from dockyard.core.context import ServiceContext
+from dockyard.execution.barrier import Operation
+from dockyard.execution.executor import KeyedLocks
+from tests.integration.execution.test_queues import Gate, Rooms, set_free
+from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+UPDATE, CALL = Action("hotels", "update", request=Rooms), Action("hotels", "call", request=Rooms)
+SELECT_FREE = "SELECT free FROM hotels WHERE name = 'alpha'"
+
+
+@asynccontextmanager
+async def run_hotels(url: str, *, rejects: bool) -> AsyncIterator[RunningService]:
+    service = Service("hotels")
+
+    @service.action(UPDATE)
+    async def update(tx: Transaction, rooms: Rooms) -> None:
+        await set_free(tx, rooms)
+        if rejects:
+            raise RejectedError("no room", code="sold-out")
+
+    async with run_service(service, url, **LONG_TIMEOUTS) as running:
+        yield running
+
+
+def run_before_second_transaction(context: ServiceContext, rival: Callable[[], Awaitable[object]]) -> None:
+    open_unit, opened = context.unit, []
+
+    @asynccontextmanager
+    async def unit(**options: Any) -> AsyncIterator[Any]:
+        opened.append(options)
+        if len(opened) == 2:
+            await rival()
+        async with open_unit(**options) as unit:
+            yield unit
+
+    vars(context)["unit"] = unit
+
+
+@pytest.mark.parametrize(
+    ("rival", "first", "retry"),
+    [
+        ("nothing", "sold-out", "sold-out"),
+        ("duplicate", "done", "done"),
+        ("compensation", "already-compensated", "already-compensated"),
+        ("outage", "unavailable", "done"),
+    ],
+)
+async def test_a_rejection_counts_only_if_it_is_stored_first(
+    hotels_url: str, rival: str, first: str, retry: str
+) -> None:
+    async with run_hotels(hotels_url, rejects=True) as strict, run_hotels(hotels_url, rejects=False) as lenient:
+
+        async def interfere() -> None:
+            if rival == "outage":
+                raise UnavailableError("the database is down")
+            if rival == "duplicate":
+                await lenient.execute(UPDATE, "t1", Rooms(free=77))
+            if rival == "compensation":
+                await lenient.execute(UPDATE, "t1", operation=Operation.UNDO)
+
+        run_before_second_transaction(strict.context, interfere)
+        outcomes = await together(strict.execute(UPDATE, "t1", Rooms(free=77)))
+        outcomes += await together(lenient.execute(UPDATE, "t1", Rooms(free=77)))
+
+        assert list(map(describe, outcomes)) == [first, retry]
+        assert (await strict.rows(SELECT_FREE) == [(77,)]) == (retry == "done")
+
+
+async def test_waiters_get_a_lock_by_rank_even_if_the_next_is_cancelled() -> None:
+    locks, order = KeyedLocks(), []
+
+    async def wait(rank: str) -> None:
+        async with locks.hold("row", rank):
+            order.append(rank)
+
+    async with asyncio.TaskGroup() as group:
+        async with locks.hold("row", "z"):
+            tasks = {rank: group.create_task(wait(rank)) for rank in "cab"}
+            await asyncio.sleep(0)
+        tasks["a"].cancel()
+    assert order == ["b", "c"]
+
+
+@asynccontextmanager
+async def run_caller(
+    url: str, function: Callable[[ExternalCall, Rooms], Awaitable[None]]
+) -> AsyncIterator[RunningService]:
+    service = Service("hotels")
+    service.external_action(CALL, timeout_seconds=WAIT_TIMEOUT_SECONDS)(function)
+    async with run_service(service, url, **LONG_TIMEOUTS) as running:
+        yield running
+
+
+async def test_concurrent_calls_without_hooks_share_one_statement_for_their_intents(hotels_url: str) -> None:
+    def count_statements() -> float:
+        return REGISTRY.get_sample_value("dockyard_database_statements_total") or 0
+
+    gate = Gate()
+    async with run_caller(hotels_url, gate.wait) as hotels:  # type: ignore[arg-type]
+        before = count_statements()
+        calls = asyncio.gather(*(hotels.execute(CALL, f"t{number}", Rooms()) for number in range(20)))
+        await gate.until_reached(20)
+        assert count_statements() - before == 1
+        gate.opened.set()
+        await calls
+        assert count_statements() - before == 2
+        assert await hotels.rows("SELECT count(result) FROM dockyard.barrier") == [(20,)]
+        assert await hotels.rows("SELECT FROM dockyard.external_calls") == []
+
+
+async def test_replicas_that_begin_the_same_calls_make_each_once(hotels_url: str) -> None:
+    called: list[str] = []
+
+    async def call(call: ExternalCall, rooms: Rooms) -> None:
+        called.append(call.transaction_id)
+
+    ids = [f"t{number}" for number in range(10, 30)]
+    async with run_caller(hotels_url, call) as first, run_caller(hotels_url, call) as second:
+        await asyncio.gather(
+            *(first.execute(CALL, id_, Rooms()) for id_ in ids),
+            *(second.execute(CALL, id_, Rooms()) for id_ in ids[::-1]),
+        )
+    assert sorted(called) == ids
+
+
+@pytest.mark.parametrize("table", ["barrier", "external_calls"])
+async def test_a_locked_call_delays_no_other_result(hotels_url: str, table: str) -> None:
+    gate = Gate()
+    async with run_caller(hotels_url, gate.wait) as hotels, asyncio.TaskGroup() as group:  # type: ignore[arg-type]
+        locked, free = (group.create_task(hotels.execute(CALL, name, Rooms())) for name in ("locked", "free"))
+        await gate.until_reached(2)
+        async with hotels.locking(f"SELECT FROM dockyard.{table} WHERE transaction_id = 'locked' FOR UPDATE"):
+            gate.opened.set()
+            await free
+            await hotels.wait_for_lock_waiter()
+        await locked
+        assert await hotels.rows("SELECT count(result) FROM dockyard.barrier") == [(2,)]
+
+
+@pytest.mark.parametrize("is_analysed", [False, True])
+async def test_plans_that_are_cached_for_small_tables_read_no_whole_index(hotels_url: str, is_analysed: bool) -> None:
+    service, saga = Service("hotels"), Saga("stay", input=Rooms)
+
+    @saga.external(compensate=False)
+    async def call(call: ExternalCall, run: SagaRun[Rooms]) -> None: ...
+
+    sagas = service.coordinator(saga)
+    async with run_service(service, hotels_url, background_tasks=True, **LONG_TIMEOUTS) as hotels:
+        await sagas.run(saga, Rooms(), wait_seconds=WAIT_TIMEOUT_SECONDS)
+        if is_analysed:
+            await hotels.rows("ANALYZE dockyard.barrier, dockyard.external_calls, dockyard.sagas, dockyard.saga_log")
+        pool = hotels.context.reserved_database.engine
+        async with pool.connect() as first, pool.connect() as second:
+            plans = "\n".join([await explain_prepared(first), await explain_prepared(second)])
+    assert "external_calls_pkey" in plans
+    assert re.findall(r"Index.*Scan.*\n(?!\s*Index Cond: \(+(?:transaction_id|saga_id|saga) =)", plans) == []
+
+
+async def explain_prepared(connection: Any) -> str:
+    driver, lines = (await connection.get_raw_connection()).driver_connection, []
+    query = "SELECT name, cardinality(parameter_types) FROM pg_prepared_statements WHERE statement ~ 'dockyard[.]'"
+    for name, count in await driver.fetch(f"{query} AND statement !~ 'pg_prepared'"):
+        lines += [line for (line,) in await driver.fetch(f"EXPLAIN EXECUTE {name}({', '.join(['NULL'] * count)})")]
+    return "\n".join(lines)
