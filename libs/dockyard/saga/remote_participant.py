@@ -1,4 +1,4 @@
-"""How a saga sends a step to a participant: as one command, with a deadline.
+"""The client with which a saga sends a step to a participant: as one command, with a deadline.
 
 `dockyard.saga.command_batches` carries the commands to other services. See docs/coordination.md.
 """

@@ -245,10 +245,10 @@ class CallWriter:
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
         self.intents: Batcher[UnfinishedCall, bool] = Batcher(
-            "call intents", self._begin, key=lambda call: call.command.step_key
+            "intents of outside calls", self._begin, key=lambda call: call.command.step_key
         )
         self.results: Batcher[tuple[ActionCommand, StoredResult], bool] = Batcher(
-            "call results", self._end, key=lambda item: item[0].step_key
+            "results of outside calls", self._end, key=lambda item: item[0].step_key
         )
 
     async def _begin(self, calls: Sequence[UnfinishedCall]) -> list[bool]:
