@@ -40,7 +40,7 @@ from dockyard.messaging.retry_queue import ERROR_LENGTH_MAX
 from dockyard.messaging.subscriptions import EventSelector, KnownTypes
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import describe_exception, fill_defaults, to_safe_text
-from dockyard.resilience.failure_classification import as_failure
+from dockyard.resilience.failure_classification import as_transient
 from dockyard.runtime.background_tasks import retry_forever
 from dockyard.runtime.clock import wait_for_event
 from dockyard.runtime.failpoints import declare_failpoints, failpoint
@@ -243,7 +243,7 @@ class ExternalSubscriber:
 
     async def _assess_failure(self, message: LeasedMessage, error: Exception) -> FailedDelivery:
         """Decide whether a failure counts towards a dead letter, and when to retry. Pause if an outage explains it."""
-        transient = _as_transient(error)
+        transient = as_transient(error)
         if transient is None:
             counts = True
         elif isinstance(transient, UnknownContractError):
@@ -261,14 +261,6 @@ class ExternalSubscriber:
         requested_seconds = min(transient.retry_after_seconds or 0, RETRY_AFTER_SECONDS_MAX) if transient else 0
         backoff_seconds = min(RETRY_DELAY_SECONDS + message.failing_seconds / 2, BACKOFF_SECONDS_MAX)
         return FailedDelivery(message, description, counts, max(backoff_seconds, requested_seconds))
-
-
-def _as_transient(error: BaseException) -> UnavailableError | InDoubtError | None:
-    """Extend `as_failure` to the errors of sockets, and to those of a handler's `TaskGroup` if all are transient."""
-    if isinstance(error, ExceptionGroup):
-        failures = [_as_transient(inner) for inner in error.exceptions]
-        return failures[0] if all(failures) else None
-    return InDoubtError(str(error)) if isinstance(error, OSError) else as_failure(error)
 
 
 def _describe(error: Exception) -> str:

@@ -4,7 +4,14 @@ from email.utils import parsedate_to_datetime
 
 import httpx
 
-from dockyard.errors import InDoubtError, OverloadedError, PendingError, UnavailableError
+from dockyard.errors import (
+    DEFAULT_RETRY_AFTER_SECONDS,
+    InDoubtError,
+    OverloadedError,
+    PendingError,
+    RateLimitedError,
+    UnavailableError,
+)
 from dockyard.runtime.clock import SystemClock
 
 EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
@@ -12,6 +19,10 @@ EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 
 # Statuses by which a server says that it did not process the request. Every other 5xx leaves the outcome in doubt.
 NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: OverloadedError, 503: UnavailableError}
+# A longer request to wait is shortened to this.
+RETRY_AFTER_SECONDS_MAX = 3600.0
+# The codes whose retry-after hint is the caller's own guess.
+GUESSED_HINTS = frozenset({"breaker-open", "request-in-progress"})
 
 
 def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError | None:
@@ -35,6 +46,33 @@ def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError |
             return None
 
 
+def as_transient(error: BaseException) -> UnavailableError | InDoubtError | None:
+    """Extend `as_failure` to the errors of sockets, and to those of a handler's `TaskGroup` if all are transient."""
+    if isinstance(error, ExceptionGroup):
+        failures = [failure for inner in error.exceptions if (failure := as_transient(inner))]
+        return max(failures, key=requested_wait_seconds) if len(failures) == len(error.exceptions) else None
+    return InDoubtError(str(error)) if isinstance(error, OSError) else as_failure(error)
+
+
+def requested_wait_seconds(error: BaseException) -> float:
+    """Return for how long a dependency has asked its caller to stay away, or 0 if the error is no such request.
+
+    That is a 429, a `Retry-After`, or an error whose `retry_after_seconds` is above the default.
+    """
+    failure = as_transient(error)
+    if failure is None or failure.code in GUESSED_HINTS:
+        return 0.0
+    seconds = failure.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
+    is_requested = failure.code == RateLimitedError.default_code or seconds > DEFAULT_RETRY_AFTER_SECONDS
+    return min(seconds, RETRY_AFTER_SECONDS_MAX) if is_requested else 0.0
+
+
+def throttled_error(seconds: float) -> InDoubtError:
+    """Return the error for an outside call that must not be repeated for `seconds`."""
+    message = "the outside system has asked its caller to wait"
+    return InDoubtError(message, code=RateLimitedError.default_code, retry_after_seconds=seconds)
+
+
 def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:
     """Return the retryable error for an HTTP response with status 408, 425, 429 or 5xx, or None for any other."""
     error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
@@ -42,9 +80,9 @@ def response_failure(response: httpx.Response) -> UnavailableError | InDoubtErro
         return None
     if response.extensions.get(EARLIER_ATTEMPT_IN_DOUBT):
         error_type = InDoubtError
-    return error_type(
-        f"the server responded with {response.status_code}", retry_after_seconds=retry_after_seconds(response)
-    )
+    seconds = retry_after_seconds(response)
+    code = RateLimitedError.default_code if seconds or response.status_code == httpx.codes.TOO_MANY_REQUESTS else ""
+    return error_type(f"the server responded with {response.status_code}", code=code, retry_after_seconds=seconds)
 
 
 def retry_after_seconds(response: httpx.Response) -> float | None:

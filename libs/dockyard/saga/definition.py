@@ -334,7 +334,7 @@ class SagaPlan:
         mode: Determines if the plan is a saga, TCC or two-phase commit.
         input_codec: Converts the input to and from its stored form.
         queue_wait_seconds: How long after the start of a turn an attempt before the pivot is not counted if it only
-            waited in a participant's queue.
+            waited in a participant's queue, or was asked to wait.
         log_only_decision: The name of the step that only decides to commit, if there is one.
 
     Raises:

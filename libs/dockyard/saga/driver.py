@@ -8,6 +8,7 @@ sagas to drive. See docs/coordination.md.
 """
 
 import asyncio
+import math
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -55,6 +56,9 @@ from dockyard.saga.tracing import SagaSpanRecorder
 from dockyard.saga.writer import LogWriter, write_failpoints
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
+
+# While a step obeys a request to wait, its saga looks this often whether it was aborted.
+ABORT_CHECK_SECONDS = 1.0
 
 log = get_logger(__name__)
 
@@ -124,6 +128,7 @@ class SagaDriver:
         self._saving = asyncio.Lock()
         self._cancel = stored.abort
         self._has_tried_local_commit = False
+        self._paused_until: dict[tuple[str, Operation], float] = {}
         self._started_at = context.clock.monotonic()
         self._trace = SagaSpanRecorder(stored.instance, plan.mode)
 
@@ -201,18 +206,24 @@ class SagaDriver:
     async def _attempt(self, instruction: ExecutorInstruction) -> None:
         """Attempt a step's action or compensation once, after its backoff delay, and append the outcome.
 
-        A failure that does not change the state is dropped, so the log does not grow during an outage.
+        A failure that does not change the state is dropped, so the log does not grow during an outage. A step that
+        was asked to wait is not attempted yet.
         """
         assert isinstance(instruction, DoStepInstruction | UndoStepInstruction)
         state, step, clock = self._state, self._plan.step(instruction.step), self._context.clock
+        operation = Operation.DO if isinstance(instruction, DoStepInstruction) else Operation.UNDO
+        if (seconds := self._paused_until.get((step.name, operation), -math.inf) - clock.monotonic()) > 0:
+            await clock.sleep(min(seconds, ABORT_CHECK_SECONDS))
+            return
         if instruction.delay_seconds > 0:
             jitter = _jitter_factor(self._instance.saga_id) if state.step_state(step.name).unreachable else 1
             await clock.sleep(instruction.delay_seconds * jitter)
-        operation = Operation.DO if isinstance(instruction, DoStepInstruction) else Operation.UNDO
         is_remote = not self._is_local(step, operation)
         with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
             entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
         entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
+        if isinstance(entry, StepFailed | UndoFailed) and entry.wait_seconds:
+            self._paused_until[step.name, operation] = clock.monotonic() + entry.wait_seconds
         if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
             self._append(entry)
 

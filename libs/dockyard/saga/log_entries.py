@@ -140,7 +140,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
 
     `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`), or
     waits for a participant's queue or next release. The attempt then does not count towards the retry limit, unless
-    `kind` is `IN_DOUBT`.
+    `kind` is `IN_DOUBT`. `wait_seconds` is positive if the participant or an outside system has asked for a pause.
     """
 
     step: str
@@ -148,6 +148,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     kind: FaultKind
     message: str
     awaits_recovery: bool = False
+    wait_seconds: float = 0.0
 
 
 class PivotDecided(BaseLogEntry, frozen=True, tag="PivotDecided"):
@@ -184,6 +185,7 @@ class UndoFailed(BaseLogEntry, frozen=True, tag="UndoFailed"):
     attempt: int
     message: str
     kind: FaultKind = FaultKind.IN_DOUBT
+    wait_seconds: float = 0.0
 
 
 class CancelRequested(BaseLogEntry, frozen=True, tag="CancelRequested"):

@@ -29,6 +29,7 @@ An attempt that finds the participant unreachable never counts as a failure, so 
 that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
 `SagaPlan.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
 An attempt that only waited in the participant's queue does not count towards that limit either, for a bounded time.
+Nor does one that was answered with a request to wait. If that wait would outlast the bound, the step fails at once.
 
 A step with a condition or an item list is a gate: no step of its group, and no later one, is sent before the selection
 is durable. The functions here take the plan to which `dockyard.saga.selection` has applied the selections in the log.
@@ -181,7 +182,7 @@ class SagaStepState(msgspec.Struct, frozen=True):
             maximum delay until the participant responds.
         pending: Set if the action's last attempt since the last wake-up or takeover was pending.
         has_deadline: An attempt was pending, so the step's deadline is fixed.
-        timed_out: The action was still pending at its deadline.
+        timed_out: The action was still pending at its deadline, or was asked to wait for longer than the saga may.
         code: The error code of the action's rejection or failure.
         message: The message of the last rejection or failure. During an outage, the first message is kept.
     """
@@ -357,11 +358,14 @@ def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
 def apply_outage_wait(saga: SagaPlan, state: SagaState, entry: AnyLogEntry, turn_seconds: float) -> AnyLogEntry:
     """Return the entry to log for an attempt, given for how long the saga has been running without a break.
 
-    Before the pivot, an attempt that only waited in a queue is not counted within the saga's `queue_wait_seconds`, and
-    a step's last attempt awaits its participant's recovery within its `outage_wait_seconds`.
+    Before the pivot, an attempt that only waited in a queue, or was asked to wait, is not counted within the saga's
+    `queue_wait_seconds`. A step's last attempt awaits its participant's recovery within its `outage_wait_seconds`.
     """
     if not isinstance(entry, StepFailed) or state.phase is not SagaPhase.RUNNING:
         return entry
+    if entry.wait_seconds:
+        seconds_max = max(saga.queue_wait_seconds, saga.outage_wait_seconds)
+        return replace(entry, awaits_recovery=turn_seconds + entry.wait_seconds < seconds_max)
     is_last = state.step_state(entry.step).unreachable_attempts + 1 >= saga.step(entry.step).retry.attempts_max
     awaits_turn = entry.kind is FaultKind.QUEUED and turn_seconds < saga.queue_wait_seconds
     awaits_recovery = is_last and turn_seconds < saga.outage_wait_seconds
@@ -402,9 +406,9 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             failed = replace(before, in_doubt=in_doubt, message=message)
             if kind is FaultKind.IN_DOUBT:
                 return replace(failed, failures=before.failures + 1, code=str(FaultKind.IN_DOUBT))
-            return replace(
-                failed, unreachable_attempts=before.unreachable_attempts + 1, code=str(FaultKind.UNAVAILABLE)
-            )
+            gives_up = bool(entry.wait_seconds) and not _is_uncounted_attempt(state.phase, entry)
+            attempts = before.unreachable_attempts + 1
+            return replace(failed, unreachable_attempts=attempts, timed_out=gives_up, code=str(FaultKind.UNAVAILABLE))
         case UndoDone():
             return replace(before, undone=True)
         case UndoFailed(message=message):

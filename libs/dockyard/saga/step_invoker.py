@@ -29,6 +29,7 @@ from dockyard.execution.executor import QUEUE_TIMEOUT
 from dockyard.participant.action import Action
 from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
+from dockyard.resilience.failure_classification import requested_wait_seconds, throttled_error
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import Deadline
@@ -101,6 +102,8 @@ class FailureClassifier:
             return FaultKind.IN_DOUBT
         if isinstance(error, UnavailableError):
             return FaultKind.QUEUED if error.code == QUEUE_TIMEOUT else FaultKind.UNAVAILABLE
+        if requested_wait_seconds(error):
+            return FaultKind.NO_RESPONSE
         if error.code in NO_RESPONSE_CODES:
             responded_to_others = self._last_response_at.get(activity, started_at) > started_at
             return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
@@ -278,7 +281,9 @@ class StepInvoker:
             had_no_effect = kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
             message = error.message if had_no_effect else f"{error.code}: {error.message}"
             awaits_rollout = may_wait and error.code == UnknownContractError.default_code
-            return StepFailed(step.name, attempt.number, kind, to_safe_text(message), awaits_rollout)
+            return StepFailed(
+                step.name, attempt.number, kind, to_safe_text(message), awaits_rollout, requested_wait_seconds(error)
+            )
         return StepDone(step.name, result)
 
     async def _undo(self, step: Step, state: SagaState, attempt: ActivityAttempt) -> AnyLogEntry:
@@ -287,7 +292,8 @@ class StepInvoker:
             result = await self._perform(step, state, attempt)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.declared_name}.undo", error, started_at)
-            return UndoFailed(step.name, attempt.number, to_safe_text(f"{error.code}: {error.message}"), kind)
+            message = to_safe_text(f"{error.code}: {error.message}")
+            return UndoFailed(step.name, attempt.number, message, kind, requested_wait_seconds(error))
         return UndoDone(step.name, result)
 
     async def _perform(self, step: Step, state: SagaState, attempt: ActivityAttempt) -> Any:
@@ -325,6 +331,8 @@ class StepInvoker:
         except Exception as error:
             if isinstance(error, TimeoutError) and timeout.expired():
                 raise InDoubtError(f"no response within {timeout_seconds} s", code="timeout") from None
+            if seconds := requested_wait_seconds(error):
+                raise throttled_error(seconds) from error
             # A bug. The saga retries up to its limit, then compensates or is parked.
             log.exception(
                 "saga step raised an unexpected error", extra={"saga_id": attempt.saga_id, "step": attempt.step}

@@ -24,8 +24,10 @@ from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     StepDone,
+    StepFailed,
     StepRejected,
     UndoDone,
+    UndoFailed,
     WokeUp,
 )
 from dockyard.saga.run import Failure, PendingStep, SagaStep, StepResults, to_abort_failure
@@ -273,6 +275,8 @@ class SimulatedSaga(StepResults):
                     entry = await self._invoker.attempt(self._instance, self._plan, state, instruction)
                     turn_seconds = (self.now - self._instance.active_since).total_seconds()
                     self._append(apply_outage_wait(self._plan, state, entry, turn_seconds))
+                    if isinstance(entry, StepFailed | UndoFailed) and not self._state.step_state(entry.step).timed_out:
+                        self._clock.time += timedelta(seconds=entry.wait_seconds)
 
     def _append(self, entry: AnyLogEntry) -> None:
         if isinstance(entry, StepRejected) and entry.code == REQUEST_FAILED:

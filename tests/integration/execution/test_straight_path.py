@@ -9,12 +9,23 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
-from dockyard import Action, ExternalCall, RejectedError, Saga, SagaRun, Service, Transaction, UnavailableError
+from dockyard import (
+    Action,
+    ExternalCall,
+    InDoubtError,
+    RejectedError,
+    Saga,
+    SagaRun,
+    Service,
+    Transaction,
+    UnavailableError,
+)
 from dockyard.core.context import ServiceContext
 from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import KeyedLocks
 from tests.integration.execution.test_queues import Gate, Rooms, set_free
 from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
+from tests.unit.saga.test_scheduler import http_error
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 UPDATE, CALL = Action("hotels", "update", request=Rooms), Action("hotels", "call", request=Rooms)
@@ -134,6 +145,23 @@ async def test_replicas_that_begin_the_same_calls_make_each_once(hotels_url: str
             *(second.execute(CALL, id_, Rooms()) for id_ in ids[::-1]),
         )
     assert sorted(called) == ids
+
+
+async def test_no_replica_repeats_a_call_before_the_time_that_the_outside_system_has_named(hotels_url: str) -> None:
+    errors = [http_error(429, "900")]
+
+    async def call(call: ExternalCall, rooms: Rooms) -> None:
+        if errors:
+            raise errors.pop()
+
+    async with run_caller(hotels_url, call) as first, run_caller(hotels_url, call) as second:
+        for replica, operation in ((first, Operation.DO), (second, Operation.DO), (second, Operation.UNDO)):
+            (error,) = await together(replica.execute(CALL, "t1", Rooms() if operation == "do" else None, operation))
+            assert isinstance(error, InDoubtError) and 600 < (error.retry_after_seconds or 0) <= 900
+        state = "SELECT failures, own_failures, open_attempts, leased_until = throttled_until"
+        assert await first.rows(f"{state} FROM dockyard.external_calls WHERE operation = 'do'") == [(1, 0, 0, True)]
+        await first.rows("UPDATE dockyard.external_calls SET throttled_until = now()")
+        await second.execute(CALL, "t1", Rooms())
 
 
 @pytest.mark.parametrize("table", ["barrier", "external_calls"])

@@ -4,13 +4,15 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import Any
 
+import httpx
 import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, UnavailableError
+from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
 from dockyard.execution.executor import QUEUE_TIMEOUT
 from dockyard.saga.builder import Saga, compile_saga
 from dockyard.saga.definition import Activity, RetryPolicy, SagaPlan, Step
@@ -415,6 +417,61 @@ async def test_attempts_that_only_waited_in_a_queue_count_after_a_time_limit(mod
         await advance_time(harness.clock, 15, tick_seconds=1)
         assert [state.outcome for _, state in harness.stopped] == ["compensated"]
         assert "o1 charge.undo" not in harness.shop.calls
+
+
+def http_error(status: int, retry_after: str = "") -> httpx.HTTPStatusError:
+    response = httpx.Response(status, headers={"Retry-After": retry_after})
+    return httpx.HTTPStatusError("refused", request=httpx.Request("POST", "http://bank"), response=response)
+
+
+@pytest.mark.parametrize("activity", ["charge.do", "notify.do", "deduct.undo"])
+@pytest.mark.parametrize(
+    "error",
+    [
+        http_error(429, "40"),
+        http_error(503, "40"),
+        ExceptionGroup("tasks", [http_error(503), http_error(429, "40")]),
+        OverloadedError("slow down", retry_after_seconds=40),
+    ],
+    ids=["429", "503", "group", "raised"],
+)
+async def test_a_request_to_wait_is_obeyed_and_not_counted(activity: str, error: Exception) -> None:
+    times = []
+
+    async def network(_: Activity, attempt: ActivityAttempt, deliver: DeliverCommandCallback) -> Any:
+        if f"{attempt.step}.{attempt.operation}" == activity:
+            times.append(harness.clock.monotonic())
+            if len(times) <= 11:
+                raise error
+        return await deliver()
+
+    async with running_scheduler(network=network) as harness:
+        if activity == "deduct.undo":
+            harness.shop.errors["charge.do"] = RejectedError("declined", is_stored=True)
+        harness.start("o1")
+        await advance_time(harness.clock, 550, tick_seconds=1)
+        assert [state.outcome for _, state in harness.stopped] == ["compensated" if "undo" in activity else "completed"]
+    assert len(times) == 12 and min(later - earlier for earlier, later in pairwise(times)) >= 40
+
+
+async def test_a_step_fails_at_once_if_it_is_asked_to_wait_for_longer_than_its_holds_last() -> None:
+    saga = replace(CHECKOUT, queue_wait_seconds=15)
+    async with running_scheduler(sagas=[saga]) as harness:
+        harness.shop.errors["charge.do"] = OverloadedError("slow down", retry_after_seconds=40)
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, 1, tick_seconds=1)
+        assert [state.outcome for _, state in harness.stopped] == ["compensated"]
+        assert harness.shop.calls.count("o1 charge.do") == 1
+
+
+async def test_a_saga_is_aborted_while_it_obeys_a_request_to_wait() -> None:
+    async with running_scheduler() as harness:
+        harness.shop.errors["charge.do"] = OverloadedError("slow down", retry_after_seconds=400)
+        harness.start("o1")
+        await advance_time(harness.clock, 10, tick_seconds=1)
+        harness.scheduler.drivers["o1"].request_cancel(CancelRequested("changed-mind", "cancelled"))
+        await advance_time(harness.clock, 2, tick_seconds=1)
+        assert [state.outcome for _, state in harness.stopped] == ["compensated"]
 
 
 @pytest.mark.parametrize("limit", ["concurrency_max", "in_flight_max"])

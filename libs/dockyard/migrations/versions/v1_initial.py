@@ -512,6 +512,8 @@ PARTICIPANTS = (
         own_failures int NOT NULL DEFAULT 0,
         failing_since timestamptz,
         failed_at timestamptz,
+        -- No attempt begins before this time, which the outside system has named.
+        throttled_until timestamptz,
         parked boolean NOT NULL DEFAULT false,
         -- The attempts that have begun and not ended, and when the last one began.
         open_attempts int NOT NULL DEFAULT 0,

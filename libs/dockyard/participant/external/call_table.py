@@ -41,7 +41,8 @@ _WRITTEN_PARAMETERS = (
 COLUMNS = f"""
     {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts,
     CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END,
-    coalesce(extract(epoch FROM now() - first_attempted_at)::float8, '-infinity'), reference
+    coalesce(extract(epoch FROM now() - first_attempted_at)::float8, '-infinity'), reference,
+    coalesce(extract(epoch FROM throttled_until - now())::float8, 0)
 """
 # The calls that should be making progress: a pending one is left out until its poll is due, and so is a parked step.
 IS_ACTIVE = """
@@ -189,6 +190,7 @@ class UnfinishedCall:
         attempt_age_seconds: The time since the last attempt began. Infinite if all attempts are known to have ended.
         key_age_seconds: The time since the first attempt with the call's key began. Minus infinity before that.
         reference: What the first pending answer has stored for the polls.
+        throttled_seconds: If positive, the outside system has asked that no attempt begins for this long.
     """
 
     command: ActionCommand
@@ -203,6 +205,7 @@ class UnfinishedCall:
     attempt_age_seconds: float = math.inf
     key_age_seconds: float = -math.inf
     reference: str = ""
+    throttled_seconds: float = 0.0
 
     @property
     def success(self) -> StoredResult:
@@ -301,10 +304,10 @@ async def end_calls(
 async def save_calls(
     connection: Connection, calls: Collection[UnfinishedCall], attempt_seconds: float, *, will_call: bool = False
 ) -> None:
-    """Insert or update unfinished calls. With `will_call`, an attempt of each begins, unless it waits or is parked."""
+    """Insert or update unfinished calls. With `will_call`, an attempt of each begins, unless it must wait."""
     if not calls:
         return
-    begins = [will_call and call.kind is not None and not call.is_parked for call in calls]
+    begins = [will_call and bool(call.kind) and not call.is_parked and call.throttled_seconds <= 0 for call in calls]
     values = {
         **_call_columns(calls),
         "attempted": [call.attempted or is_new for call, is_new in zip(calls, begins, strict=True)],

@@ -45,6 +45,7 @@ from dockyard.participant.external.transactions import (
     Waiting,
 )
 from dockyard.participant.two_phase import TwoPhaseResource
+from dockyard.resilience.failure_classification import requested_wait_seconds, throttled_error
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import collect_failed_attempts, current_request, use_request_metadata
 from dockyard.runtime.single_flight import SingleFlight
@@ -202,6 +203,8 @@ class ExternalExecutor:
         """Call the outside system, and record the answer or the failure."""
         if call.is_parked:
             raise parked_error(call.command.action.name)
+        if call.throttled_seconds > 0:
+            raise throttled_error(call.throttled_seconds)
         is_poll = call.reference and CallKind.POLL in self.functions.by_kind
         attempt = dataclasses.replace(call, kind=CallKind.POLL) if is_poll else call
         async with self._recording_failure(call.command, attempt.kind, ends_at):
@@ -321,6 +324,8 @@ def _reporting_in_doubt(command: ActionCommand) -> Iterator[None]:
         seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
         raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error
     except Exception as error:
+        if seconds := requested_wait_seconds(error):
+            raise throttled_error(seconds) from error
         name = command.action.name
         log.exception("external action failed", extra={"action": name, "transaction_id": command.transaction_id})
         raise InDoubtError(f"{name} failed after it had begun; see the service's log", code="internal") from error

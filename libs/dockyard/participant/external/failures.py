@@ -16,7 +16,7 @@ from dockyard.execution.barrier import BarrierKey
 from dockyard.participant.external.functions import ManualActionRequiredError, NotRepeatableError
 from dockyard.participant.external.plan import CallKind
 from dockyard.payloads import to_safe_text
-from dockyard.resilience.failure_classification import as_failure
+from dockyard.resilience.failure_classification import as_failure, requested_wait_seconds
 from dockyard.telemetry.logs import get_logger
 
 FAILURES_MIN = 5
@@ -36,8 +36,9 @@ RECORD_FAILURE = text(
            error = :error, failures = failures + 1, own_failures = own_failures + {_IS_OWN}::int,
            failing_since = coalesce(failing_since, now()), failed_at = now(),
            open_attempts = greatest(open_attempts - :ended_attempts, 0),
-           leased_until = now() + make_interval(
-               secs => least(greatest(floor({_SECONDS_FAILING} / 4), :delay_seconds_min), {BACKOFF_SECONDS_MAX})),
+           throttled_until = CASE WHEN :wait_seconds > 0 THEN now() + make_interval(secs => :wait_seconds) END,
+           leased_until = now() + make_interval(secs => greatest(:wait_seconds,
+               least(greatest(floor({_SECONDS_FAILING} / 4), :delay_seconds_min), {BACKOFF_SECONDS_MAX}))),
            parked = :is_final OR coalesce(pending_until <= now(), true) AND (
                {_IS_OWN} AND own_failures + 1 >= {FAILURES_MIN} AND {_SECONDS_FAILING} >= :park_after_seconds
                OR failures + 1 >= {FAILURES_MIN} AND {_SECONDS_FAILING} >= {OUTAGE_SECONDS_MAX}) OR parked
@@ -45,7 +46,11 @@ RECORD_FAILURE = text(
        AND leased_until = coalesce(:lease, leased_until)
     RETURNING parked
     """  # noqa: S608  # Only constants are interpolated.
-).bindparams(bindparam("lease", type_=DateTime(timezone=True)), bindparam("seconds_since_success", type_=Double))
+).bindparams(
+    bindparam("lease", type_=DateTime(timezone=True)),
+    bindparam("seconds_since_success", type_=Double),
+    bindparam("wait_seconds", type_=Double),
+)
 
 log = get_logger(__name__)
 
@@ -82,7 +87,8 @@ class FailureRecorder:
         """
         settings, failure, message = self._context.settings, as_failure(error), _describe(error)
         is_outage = isinstance(failure, UnavailableError) and not isinstance(failure, HandlerTimeoutError)
-        succeeded_at = None if is_outage else self._succeeded_at.get(kind)
+        wait_seconds = requested_wait_seconds(error)
+        succeeded_at = None if is_outage or wait_seconds else self._succeeded_at.get(kind)
         values = {
             "transaction_id": key.transaction_id,
             "step": key.step,
@@ -90,7 +96,8 @@ class FailureRecorder:
             "lease": lease,
             "error": message,
             "is_final": isinstance(error, NotRepeatableError),
-            "is_refusal": failure is None or isinstance(failure, ManualActionRequiredError),
+            "wait_seconds": wait_seconds,
+            "is_refusal": (failure is None and not wait_seconds) or isinstance(failure, ManualActionRequiredError),
             "seconds_since_success": None if succeeded_at is None else self._context.clock.monotonic() - succeeded_at,
             "ended_attempts": int(kind is not None),
             "delay_seconds_min": min(settings.recovery_min_age_seconds, settings.recovery_interval_seconds),
