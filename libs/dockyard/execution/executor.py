@@ -35,7 +35,7 @@ from dockyard.execution.invocations import InvocationRefusedError
 from dockyard.runtime import progress
 from dockyard.runtime.batching import MONOTONIC, Batcher, LingerPolicy, expired_in_queue_error, queue_full_error
 from dockyard.runtime.clock import fail_on_stray_cancellation
-from dockyard.runtime.request_metadata import current_request
+from dockyard.runtime.request_metadata import RequestMetadata, current_request
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import use_context
@@ -99,11 +99,13 @@ class _Ticket(Generic[ItemT]):
 
     Attributes:
         deadline_at: The monotonic time after which it is not begun.
+        request: The caller's request. If its client has disconnected, the invocation is not begun either.
         timeout: Runs only while it is queued.
     """
 
     item: ItemT
     deadline_at: float
+    request: RequestMetadata
     timeout: asyncio.Timeout = field(default_factory=lambda: asyncio.timeout(None))
     task: asyncio.Task[object] = field(init=False)
     is_queued: bool = True
@@ -115,8 +117,8 @@ class _Ticket(Generic[ItemT]):
         self.timeout.reschedule(asyncio.get_running_loop().time() + self.expires_at - MONOTONIC())
 
     def begin(self) -> bool:
-        """End the wait. Return False if it has timed out, or the caller has been cancelled."""
-        if self.task.done() or self.task.cancelling():
+        """End the wait, unless it has timed out or the caller has gone. Return whether the invocation has begun."""
+        if self.task.done() or self.task.cancelling() or (self.is_queued and self.request.is_expired(MONOTONIC())):
             return False
         self.is_queued = False
         self.timeout.reschedule(None)
@@ -196,7 +198,7 @@ class Executor(Generic[ItemT, OutcomeT]):
             InDoubtError: If the connection was lost during the commit.
             Exception: Whatever the body raised. Nothing was committed.
         """
-        ticket = _Ticket(item, min(deadline_at, current_request().deadline))
+        ticket = _Ticket(item, min(deadline_at, current_request().deadline), current_request())
         self._admit(ticket)
         work = self._execute(ticket, ticket if key is None else key, caller_seconds, otel_context.get_current())
         # Only the handler gets the caller's variables. The commit must not depend on them, for example on a deadline.
@@ -283,7 +285,7 @@ class Executor(Generic[ItemT, OutcomeT]):
         async def transact(refusals: Mapping[str, DockyardError]) -> OutcomeT:
             async with self._context.unit(wait_for_locks=wait_for_locks) as unit:
                 if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
-                    raise asyncio.CancelledError
+                    raise asyncio.CancelledError if ticket.task.cancelling() else expired_in_queue_error()
                 unit.is_exclusive, unit.refusals = not refusals, refusals
                 (outcome,) = await self._body(unit, [ticket.item])
             return outcome

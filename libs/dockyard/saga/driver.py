@@ -13,6 +13,7 @@ import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from functools import reduce
 from typing import Protocol
 
@@ -127,7 +128,7 @@ class SagaDriver:
         self._saved_count = len(self._records)
         self._saving = asyncio.Lock()
         self._cancel = stored.abort
-        self._has_tried_local_commit = False
+        self._local_commit_at: datetime | None = None
         self._paused_until: dict[tuple[str, Operation], float] = {}
         self._started_at = context.clock.monotonic()
         self._trace = SagaSpanRecorder(stored.instance, plan.mode)
@@ -234,7 +235,10 @@ class SagaDriver:
     def _append(self, entry: AnyLogEntry) -> None:
         self._state, self._plan = apply(self._state, entry), apply_selections(self._plan, (entry,))
         self._trace.record(entry)
-        self._records.append(LogRecord(len(self._records) + 1, self._context.clock.now(), entry))
+        at = self._context.clock.now()
+        if at == self._local_commit_at:  # The log would take an equal record for a repetition of that commit's.
+            at += timedelta(microseconds=1)
+        self._records.append(LogRecord(len(self._records) + 1, at, entry))
 
     @property
     def _unsaved(self) -> list[LogRecord]:
@@ -279,7 +283,7 @@ class SagaDriver:
                 operation, entries = Operation.UNDO, [UndoDone(name, {})]
             case _:
                 return None
-        if self._has_tried_local_commit or not self._is_local(step := self._plan.step(name), operation):
+        if self._local_commit_at or not self._is_local(step := self._plan.step(name), operation):
             return None
         match next_instructions(self._plan, reduce(apply, entries, self._state)):
             case [WriteLogInstruction(entry=Ended() as end)]:
@@ -294,11 +298,9 @@ class SagaDriver:
         """
         context, saga_id = self._context, self._instance.saga_id
         assert context.committer is not None
-        self._has_tried_local_commit = True
+        self._local_commit_at = at = context.clock.now()
         context.writer.check_lease(self._token)
-        records = [
-            LogRecord(seq, context.clock.now(), entry) for seq, entry in enumerate(entries, self._saved_count + 1)
-        ]
+        records = [LogRecord(seq, at, entry) for seq, entry in enumerate(entries, self._saved_count + 1)]
         attempt = context.invoker.new_attempt(self._instance, self._plan, self._state, step, operation, 1)
         request = LogAppendRequest(saga_id, records, self._token)
         try:

@@ -23,10 +23,12 @@ from dockyard import (
 from dockyard.core.context import ServiceContext
 from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import KeyedLocks
+from dockyard.runtime.clock import SystemClock
+from dockyard.runtime.request_metadata import ClientDisconnectFlag, RequestMetadata, use_request_metadata
 from tests.integration.execution.test_queues import Gate, Rooms, set_free
 from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
 from tests.unit.saga.test_scheduler import http_error
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 UPDATE, CALL = Action("hotels", "update", request=Rooms), Action("hotels", "call", request=Rooms)
 SELECT_FREE = "SELECT free FROM hotels WHERE name = 'alpha'"
@@ -88,6 +90,52 @@ async def test_a_rejection_counts_only_if_it_is_stored_first(
 
         assert list(map(describe, outcomes)) == [first, retry]
         assert (await strict.rows(SELECT_FREE) == [(77,)]) == (retry == "done")
+
+
+@pytest.mark.parametrize("group_commit", [False, True])
+async def test_a_queued_invocation_of_a_disconnected_client_is_not_begun(hotels_url: str, group_commit: bool) -> None:
+    service, gate, client = Service("hotels"), Gate(), ClientDisconnectFlag()
+    book = service.command(group_commit=group_commit, ordering_key=lambda _: "all")(gate.wait)
+
+    async with run_service(service, hotels_url, **LONG_TIMEOUTS), asyncio.TaskGroup() as group:
+        group.create_task(book(Rooms()))
+        await gate.until_reached(1)
+        with use_request_metadata(RequestMetadata(client=client)):
+            queued = group.create_task(together(book(Rooms())))
+        await asyncio.sleep(0)
+        client.is_disconnected = True
+        gate.opened.set()
+    assert list(map(describe, queued.result())) == ["deadline-exceeded"]
+
+
+async def test_a_pivot_whose_commit_is_in_doubt_runs_once_even_if_the_clock_stands_still(hotels_url: str) -> None:
+    service, saga, clock, runs = Service("hotels"), Saga("stay", input=Rooms), SystemClock(), []
+    vars(clock)["now"] = lambda now=clock.now(): now  # noqa: B008
+
+    @saga.pivot
+    async def confirm(tx: Transaction, run: SagaRun[Rooms]) -> None:
+        runs.append(run.id)
+
+    sagas = service.coordinator(saga)
+    async with run_service(service, hotels_url, clock=clock, background_tasks=True, **LONG_TIMEOUTS) as hotels:
+        open_unit = hotels.context.unit
+
+        @asynccontextmanager
+        async def lose_first_response(**options: Any) -> AsyncIterator[Any]:
+            async with open_unit(**options) as unit:
+                yield unit
+            if len(runs) == 1:
+                raise InDoubtError("the connection was lost during the commit")
+
+        vars(hotels.context)["unit"] = lose_first_response
+        await sagas.run(saga, Rooms(), wait_seconds=0)
+        await until(lambda: hotels.rows("SELECT FROM dockyard.sagas WHERE status = 'ended'"))
+
+        async def has_stopped() -> bool:
+            return not sagas._running().runtime.scheduler.drivers
+
+        await until(has_stopped)
+    assert len(runs) == 1
 
 
 async def test_waiters_get_a_lock_by_rank_even_if_the_next_is_cancelled() -> None:
@@ -176,6 +224,26 @@ async def test_a_locked_call_delays_no_other_result(hotels_url: str, table: str)
             await hotels.wait_for_lock_waiter()
         await locked
         assert await hotels.rows("SELECT count(result) FROM dockyard.barrier") == [(2,)]
+
+
+async def test_a_key_that_is_being_claimed_fails_no_other_intent(hotels_url: str) -> None:
+    async def call(call: ExternalCall, rooms: Rooms) -> None: ...
+
+    claim = "INSERT INTO dockyard.barrier VALUES ('locked', 'call', 'do', '', NULL, 'undo')"
+    async with run_caller(hotels_url, call) as hotels, asyncio.TaskGroup() as group, hotels.locking(claim):
+        group.create_task(together(hotels.execute(CALL, "locked", Rooms())))
+        await asyncio.sleep(0)
+        await hotels.execute(CALL, "free", Rooms())
+
+
+async def test_no_call_begins_after_the_drain(hotels_url: str) -> None:
+    async def call(call: ExternalCall, rooms: Rooms) -> None: ...
+
+    async with run_caller(hotels_url, call) as hotels:
+        for drain in hotels.context.drain_hooks:
+            await drain()
+        with pytest.raises(UnavailableError, match="shutting down"):
+            await hotels.execute(CALL, "t1", Rooms())
 
 
 @pytest.mark.parametrize("is_analysed", [False, True])

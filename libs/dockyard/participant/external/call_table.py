@@ -12,10 +12,11 @@ from typing import Any
 from msgspec.structs import replace
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.core.context import SHORT_LOCK_TIMEOUT_SECONDS, ServiceContext
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection, Rows
+from dockyard.errors import LockTimeoutError
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.fingerprints import Fingerprint
 from dockyard.execution.postgres_barrier import may_be_purged_sql
@@ -102,7 +103,8 @@ BEGIN_NEW_CALLS = text(
     f"""
     WITH new AS (
         SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions) AS new ({_WRITTEN}, action)
-         WHERE NOT {may_be_purged_sql("transaction_id")} AND (
+         WHERE (SELECT set_config('lock_timeout', '{SHORT_LOCK_TIMEOUT_SECONDS} s', true)) IS NOT NULL
+           AND NOT {may_be_purged_sql("transaction_id")} AND (
                SELECT true FROM dockyard.barrier
                 WHERE (transaction_id, step, operation) = (new.transaction_id, new.step, 'do')) IS NULL
     ), claimed AS (
@@ -241,7 +243,7 @@ class CallWriter:
     Each is one statement, which concurrent calls share. That needs no opt-in, because no application code runs.
 
     Attributes:
-        intents: Begins a new action. Its result is False if the step has a record, which then decides what follows.
+        intents: Begins a new action. Its result is False if the step has a record, or may be about to get one.
         results: Stores a call's result. Its result is False if the call is locked, was pending or has finished.
     """
 
@@ -256,7 +258,10 @@ class CallWriter:
 
     async def _begin(self, calls: Sequence[UnfinishedCall]) -> list[bool]:
         values = {**_call_columns(calls), "attempted": [True] * len(calls)}
-        begun = set(map(tuple, await self._context.write_own_rows(BEGIN_NEW_CALLS, values)))
+        try:
+            begun = set(map(tuple, await self._context.write_own_rows(BEGIN_NEW_CALLS, values)))
+        except LockTimeoutError:  # Another transaction is claiming one of the keys, which must not delay the others.
+            begun = set()
         return [call.command.step_key in begun for call in calls]
 
     async def _end(self, results: Sequence[tuple[ActionCommand, StoredResult]]) -> list[bool]:

@@ -159,7 +159,8 @@ class ExternalExecutor:
 
     async def _begin(self, command: ActionCommand, deadline_at: float) -> Progress:
         is_action = command.operation is Operation.DO and command.mode is ExecutionMode.IMMEDIATE
-        if self._writer and is_action and not command.is_choreographed:  # A rule has already recorded its intent.
+        may_be_new = is_action and not command.is_choreographed  # A rule has already recorded its intent.
+        if self._writer and may_be_new and not self._is_draining:
             call = UnfinishedCall(command, CallKind.EXECUTE, command.action.request_codec.encode(command.request))
             if await self._writer.intents.submit(call, deadline=deadline_at):
                 return call
