@@ -23,6 +23,7 @@ from .eventsourcing.events import RecordedEvent as RecordedEvent
 from .eventsourcing.events import event as event
 from .eventsourcing.repository import Repository as Repository
 from .http.app import IdempotencyKey as IdempotencyKey
+from .jobs.retry_rule import RetryPolicy as RetryPolicy
 from .messaging.topics import Topic as Topic
 from .participant.action import Action as Action
 from .participant.audit_trail import ActionLabels as ActionLabels
@@ -33,7 +34,6 @@ from .resilience.admission_http import rate_limit as rate_limit
 from .runtime.settings import ServiceSettings as ServiceSettings
 from .saga.builder import Saga as Saga
 from .saga.coordinator import Coordinator as Coordinator
-from .saga.definition import RetryPolicy as RetryPolicy
 from .saga.run import SagaRun as SagaRun
 from .saga.run import SagaStatus as SagaStatus
 from .saga.waits import SignalOutcome as SignalOutcome

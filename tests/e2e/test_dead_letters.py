@@ -14,9 +14,8 @@ from tests.e2e.test_demo import dockyard
 pytestmark = pytest.mark.xdist_group("shared-platform")
 
 INSERT_DEAD_LETTER = """
-    INSERT INTO dockyard.deferred_messages
-           (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
-    VALUES ('retired', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
+    INSERT INTO dockyard.jobs (kind, key, attributes, error, parked)
+    VALUES ('event:retired', 'ord_1', '{"id": "evt_1", "type": "OrderConfirmed", "stream": "orders:order:0"}', $1, true)
 """
 AUDIT_OPTIONS = ("--reason", "the consumer was retired")
 

@@ -176,7 +176,7 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
         "payment.accounts",
         "cart.carts",
     }
-    assert ada.places() >= tables | {"shipping.dockyard.deferred_messages"}
+    assert ada.places() >= tables | {"shipping.dockyard.jobs"}
 
     erasure = ada.erase()
     assert (erasure["status"], erasure["open_order_ids"]) == ("in-progress", [cancelled])

@@ -48,7 +48,7 @@ ALLOWED_PUBLISHED_STREET_LOCATIONS = ALLOWED_STREET_LOCATIONS | {
     "payment.deferred_events": "deferred until the card is charged",
     "payment.outbox": "event for shipping",
     "redis": "carries the events",
-    **{f"{service}.deferred_messages": "received but not yet applied" for service in SERVICE_NAMES if service != "psp"},
+    **{f"{service}.jobs": "received but not yet applied" for service in SERVICE_NAMES if service != "psp"},
 }
 
 # The outbox is purged in the background, once every consumer has read an event.

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from dockyard.eventsourcing.projection import Projection
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga import state_machine
-from dockyard.saga.definition import RemoteActivity, RetryPolicy
+from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.log_entries import Ended, Parked
 from dockyard.saga.scheduler import SagaScheduler
 from dockyard.service import serve

@@ -16,7 +16,8 @@ import pytest
 from dockyard.cluster.lease_store import Member
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from dockyard.saga.definition import Activity, RetryPolicy, SagaPlan, Step, StepKind
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.saga.definition import Activity, SagaPlan, Step, StepKind
 from dockyard.saga.log import ENDED, AppendResult, LogAppendRequest, Room, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import Ended
 from dockyard.saga.scheduler import SagaScheduler

@@ -23,7 +23,8 @@ Outputs:
 
 from datetime import UTC, datetime
 
-from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaPlan, Step, StepKind
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, Step, StepKind
 from dockyard.saga.log import LogRecord
 from dockyard.saga.log_entries import (
     AnyLogEntry,

@@ -76,7 +76,7 @@ SELECT_HOLDS = text(
     """
 )
 COUNT_EXTERNAL_CALLS = text(f"SELECT count(*) FROM dockyard.external_calls WHERE {IS_ACTIVE}")  # noqa: S608
-COUNT_WAKES = text("SELECT count(*) FROM dockyard.coordinator_wakes")
+COUNT_WAKES = text("SELECT count(*) FROM dockyard.jobs WHERE kind LIKE 'wake:%' AND NOT parked")
 SELECT_PREPARED = text(
     """
     SELECT gid, extract(epoch FROM now() - prepared) AS age_seconds
@@ -87,14 +87,14 @@ SELECT_PREPARED = text(
 COUNT_WAITING_MESSAGES = text(
     """
     SELECT (SELECT count(*) FROM dockyard.outbox WHERE number IS NULL)
-         + (SELECT count(*) FROM dockyard.deferred_messages WHERE (consumer_group, subject) NOT IN (
-                SELECT consumer_group, subject FROM dockyard.deferred_messages WHERE parked))
+         + (SELECT count(*) FROM dockyard.jobs
+             WHERE attributes ? 'stream' AND (kind, key) NOT IN (SELECT kind, key FROM dockyard.jobs WHERE parked))
     """
 )
 SELECT_DUE_TIMERS = text(
     """
-    SELECT command, key, extract(epoch FROM now() - due_at) AS overdue_seconds
-      FROM dockyard.durable_timers WHERE due_at <= now() AND NOT parked
+    SELECT substr(kind, 7) AS command, key, extract(epoch FROM now() - scheduled_at) AS overdue_seconds
+      FROM dockyard.jobs WHERE kind LIKE 'timer:%' AND scheduled_at <= now() AND NOT parked
     """
 )
 SELECT_PUBLISHED = text("SELECT stream, consumed_up_to, last_number FROM dockyard.outbox_streams")
@@ -105,9 +105,8 @@ COUNT_LAGGING_PROJECTIONS = text(
 SELECT_QUARANTINED = text("SELECT projection, stream_id, reason FROM dockyard.quarantined_streams")
 SELECT_DEAD_LETTERS = text(
     """
-    SELECT consumer_group, subject, count(*) AS blocked, (array_agg(error ORDER BY message_id))[1] AS error
-      FROM dockyard.deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
-    UNION ALL SELECT 'timers', key, 1, command || ': ' || error FROM dockyard.durable_timers WHERE parked
+    SELECT kind, key AS subject, count(*) AS blocked, (array_agg(error ORDER BY id))[1] AS error
+      FROM dockyard.jobs GROUP BY kind, key HAVING bool_or(parked)
     UNION ALL SELECT 'external calls', transaction_id, 1, step || ': ' || error
                 FROM dockyard.external_calls WHERE parked
     """
@@ -239,7 +238,7 @@ async def operator_warnings(db: Databases) -> AsyncIterator[Finding]:
     for service, session in db.items():
         for key in await session.execute(SELECT_DEAD_LETTERS):
             counts["dead_letters"] += key.blocked
-            message = f"{service}: {key.blocked} blocked in consumer group {key.consumer_group}: {key.error}"
+            message = f"{service}: {key.blocked} blocked in {key.kind}: {key.error}"
             yield AuditWarning("dead-letters", (key.subject,), message)
         for action in await session.execute(SELECT_FORCED_ACTIONS):
             counts["forced_actions"] += 1

@@ -28,7 +28,7 @@ from dockyard.payloads import Codec, codec_for, to_safe_text
 from dockyard.saga.log_entries import WAIT_TIMED_OUT
 from dockyard.saga.run import Failure, to_abort_failure
 from dockyard.telemetry.logs import get_logger
-from dockyard.timers.runner import TimerRunner
+from dockyard.timers.runner import declare_timers
 from dockyard.timers.scheduler import Scheduler
 from dockyard.transaction import Transaction, must_be_awaited
 from dockyard.validation import KEYWORD, TRANSACTION_ID
@@ -233,7 +233,7 @@ class ChoreographyTracker:
             raise StartupError(f"the choreography {self.kind} gets no events: pass it as `tracker` to `subscribe`")
         for step in self.steps:
             context.peer_address(step.action.participant)
-        context.get(TimerRunner).add(self._deadline)
+        declare_timers(context, self._deadline)
         context.get(sql.start_maintenance)
 
     async def _record(self, batch: Sequence[ReceivedEvent]) -> list[ReceivedEvent]:

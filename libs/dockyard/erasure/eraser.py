@@ -23,6 +23,7 @@ from dockyard.participant.external.functions import ManualActionRequiredError
 from dockyard.personal_data import marked_fields, marked_keys
 from dockyard.runtime.failpoints import failpoint
 from dockyard.telemetry.logs import get_logger
+from dockyard.timers.scheduler import KIND_PREFIX
 from dockyard.transaction import Transaction
 
 ErasureFunction = Callable[[Transaction, ErasureRequest], Awaitable[None]]
@@ -170,8 +171,8 @@ class Eraser:
         """Go through the tables in the order in which a payload can move from one to the next."""
         messages = _marked(self._types.messages)
         for table, types in (
-            (work_tables.DEFERRED_MESSAGES, messages),
-            (work_tables.TIMERS, _marked(self._types.timers)),
+            (work_tables.JOBS, messages),
+            (work_tables.JOBS, _marked({KIND_PREFIX + name: cls for name, cls in self._types.timers.items()})),
             *((work_tables.SAGAS, _marked({name: cls})) for name, cls in self._types.sagas),
             (work_tables.EXTERNAL_CALLS, _marked(self._types.actions)),
             (work_tables.DEFERRED_EVENTS, messages),

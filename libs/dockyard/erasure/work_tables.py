@@ -38,22 +38,20 @@ class WorkTable:
     is_json: bool = False
 
 
-# The text of an error may quote the payload.
-DEFERRED_MESSAGES = WorkTable(
-    "SELECT message_id AS id, split_part(stream, ':', 1) || ':' || type AS type, subject AS key, data"
-    " FROM dockyard.deferred_messages",
-    overwrite="""
-        UPDATE dockyard.deferred_messages SET data = :data, error = 'personal data was erased' WHERE message_id = :id
+# The text of an error may quote the payload. A replica that runs the job has read its payload, so a new attempt number
+# discards that attempt's writes and its error. A delivery keeps its lease, because its call may be in flight.
+JOBS = WorkTable(
+    """
+    SELECT id, coalesce(split_part(attributes->>'stream', ':', 1) || ':' || (attributes->>'type'), kind) AS type,
+           key, data
+      FROM dockyard.jobs
     """,
-)
-# A replica that is firing the timer has read its request. The new id rolls that handler back, as a replacement does.
-TIMERS = WorkTable(
-    "SELECT timer_id AS id, command AS type, key, data FROM dockyard.durable_timers",
     overwrite="""
-        UPDATE dockyard.durable_timers
-           SET data = :data, error = CASE error WHEN '' THEN '' ELSE 'personal data was erased' END, retry_at = NULL,
-               timer_id = CASE WHEN parked THEN timer_id ELSE nextval('dockyard.deferred_messages_message_id_seq') END
-         WHERE timer_id = :id
+        UPDATE dockyard.jobs
+           SET data = :data, error = CASE error WHEN '' THEN '' ELSE 'personal data was erased' END,
+               attempt = attempt + 1, open_attempts = 0,
+               due_at = CASE WHEN open_attempts > 0 AND kind NOT LIKE 'external:%' THEN now() ELSE due_at END
+         WHERE id = :id
     """,
 )
 # A repeated command or call must be the same as the first.

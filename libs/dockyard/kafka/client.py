@@ -147,11 +147,7 @@ class KafkaReader:
         """Import the topic until cancelled."""
         self._report_lag(0)
         try:
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(
-                    retry_forever(self._run_once, self._clock, "importing", {"group": self._importer.group})
-                )
-                tasks.create_task(self._importer.redelivery.run())
+            await retry_forever(self._run_once, self._clock, "importing", {"group": self._importer.group})
         finally:
             await self._leave()
 

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 import msgspec
+from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
@@ -24,8 +25,7 @@ from dockyard.execution.watchdog import Invocation, run_handler
 from dockyard.kafka.records import ANY_TYPE, PROBLEM, KafkaMessage, KafkaRecord, to_delivery, to_message
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
-from dockyard.messaging.redelivery import AfterCommit, RedeliveryWorker
-from dockyard.messaging.retry_queue import RetryQueue
+from dockyard.messaging.retry_queue import AfterCommit, RetryQueue
 from dockyard.messaging.tracing import process_spans
 from dockyard.participant.commands import key_claim_request
 from dockyard.participant.retention import start_key_purge
@@ -38,6 +38,7 @@ from dockyard.transaction import Transaction
 FAILED_MESSAGES_MAX = 10_000
 # The subject of the dead letter that pauses the import of a recreated topic.
 RECREATED = "the topic was recreated"
+COUNT_FAILED = text("SELECT count(*) FROM dockyard.jobs WHERE kind = :kind")
 
 MessageHandler = Callable[[Transaction, KafkaMessage[Any]], Awaitable[None]]
 
@@ -69,7 +70,7 @@ class Importer:
         self._handlers = handlers
         self._topic_id = ""
         self._offsets: dict[str, int] = {}
-        self.redelivery = RedeliveryWorker(context.database, self.group, self._apply, context.clock, is_grouped=False)
+        self._retry_queue = RetryQueue(context, self.group, self._apply, is_grouped=False)
         context.get(start_key_purge)
 
     async def open(self, topic_id: str, find_start: Callable[[], Awaitable[Mapping[int, int]]]) -> None:
@@ -103,9 +104,8 @@ class Importer:
     async def check(self) -> None:
         """Raise `UnavailableError` if the import must pause, or `AlreadyConsumedError` if its offsets have changed."""
         async with self._context.database.read() as connection:
-            queue = RetryQueue(connection, self.group)
-            dead_lettered, deferred, _ = await queue.count()
-            if dead_lettered + deferred >= FAILED_MESSAGES_MAX or await queue.find_blocked_subjects([RECREATED]):
+            is_full = await connection.scalar(COUNT_FAILED, {"kind": self._retry_queue.kind}) >= FAILED_MESSAGES_MAX
+            if is_full or await self._retry_queue.find_blocked_subjects(connection, [RECREATED]):
                 raise UnavailableError(f"the import of {self.topic} is paused: retry or skip its dead letters")
             if not await Inbox(connection, self.group).has_offsets(self._offsets):
                 raise AlreadyConsumedError
@@ -122,14 +122,14 @@ class Importer:
         try:
             with process_spans(self.group, [delivery]) as (delivery,):
                 async with self._moving(stream, delivery.number) as connection:
-                    if await RetryQueue(connection, self.group).find_blocked_subjects([delivery.subject]):
+                    if await self._retry_queue.find_blocked_subjects(connection, [delivery.subject]):
                         raise UnavailableError("blocked by an earlier deferred message with the same key")
                     after_commit = await self._apply(connection, [delivery])
         except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
             # If the offset has moved or the database is unavailable, this fails too.
             async with self._moving(stream, delivery.number) as connection:
-                await RetryQueue(connection, self.group).add([delivery], describe_exception(error))
-            after_commit = self.redelivery.wake
+                await self._retry_queue.add(connection, [delivery], describe_exception(error))
+            after_commit = self._retry_queue.wake
         after_commit()
 
     async def advance(self, partition: int, offset: int) -> None:
@@ -164,7 +164,7 @@ class Importer:
 
     async def _report(self, connection: Connection, stream: str, subject: str, problem: str) -> None:
         placeholder = DeliveredEvent("", self.topic, PROBLEM, "", subject, "", "", problem.encode(), stream, 0)
-        await RetryQueue(connection, self.group).add([placeholder], problem, dead_lettered=True)
+        await self._retry_queue.add(connection, [placeholder], problem, dead_lettered=True)
         log.error("import from Kafka has missed records", extra={"group": self.group, "problem": problem})
 
     async def _apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:

@@ -9,20 +9,20 @@ starts, or its database changes servers or loses offsets, it holds back its unre
 verified them. See docs/failover.md.
 """
 
-import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
-from dockyard.db.database import Database
 from dockyard.db.errors import translate_errors
+from dockyard.jobs.table import append_jobs
 from dockyard.messaging.broker import BrokerSubscriber
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.external_subscriber import ExternalSubscriber
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
-from dockyard.messaging.redelivery import AfterCommit, MessageHandler, RedeliveryWorker
-from dockyard.messaging.retry_queue import RetryQueue
+from dockyard.messaging.retry_queue import AfterCommit, MessageHandler, RetryQueue, to_job
 from dockyard.messaging.topics import Topic, subscribed_streams, topic_of
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import describe_exception
@@ -73,11 +73,11 @@ class _Batch:
 class Consumer:
     """One replica of a consumer group, which reads events from the broker and passes them to a handler.
 
-    A group may have any number of replicas. If the handler fails, the batch is deferred to the `RedeliveryWorker` and
+    A group may have any number of replicas. If the handler fails, the batch is deferred to the `RetryQueue` and
     the group continues with the next events.
 
     Args:
-        database: The database that holds the inbox and the handler's tables.
+        context: The running service, whose database holds the inbox and the handler's tables.
         broker: The broker to read from.
         topic: The topic to read.
         subscriber: The name of the consuming service, which the topic must declare.
@@ -91,7 +91,7 @@ class Consumer:
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
         self,
-        database: Database,
+        context: ServiceContext,
         broker: BrokerSubscriber,
         topic: Topic,
         subscriber: str,
@@ -106,7 +106,7 @@ class Consumer:
         group = topic.consumer_group(subscriber)
         declare_failpoints(*consumer_failpoints(group))
         self.task_name = f"Consumer {group}"
-        self._database = database
+        self._database = context.database
         self._broker = broker
         self._group = group
         self._streams = subscribed_streams(topic)
@@ -116,7 +116,7 @@ class Consumer:
         self._accepts = accepts
         self._inbox_factory = inbox_factory
         self._external = external
-        self.redelivery = RedeliveryWorker(database, group, self._run_handler, clock, is_grouped=is_grouped)
+        self._retry_queue = RetryQueue(context, group, self._run_handler, is_grouped=is_grouped)
         self._is_grouped = is_grouped
         # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
         self._read_offsets: dict[str, int] | None = None
@@ -131,10 +131,8 @@ class Consumer:
         self._unverified: set[str] = set()
 
     async def run(self) -> None:
-        """Consume events from the broker and retry messages that failed earlier, until the task is cancelled."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(retry_forever(self._run_once, self._clock, "consuming", {"group": self._group}))
-            group.create_task(self.redelivery.run())
+        """Consume events from the broker, until the task is cancelled."""
+        await retry_forever(self._run_once, self._clock, "consuming", {"group": self._group})
 
     async def _run_once(self) -> None:
         await self.step(READ_TIMEOUT_SECONDS)
@@ -214,17 +212,20 @@ class Consumer:
         await self._clock.sleep(timeout_seconds)
         return ()
 
-    async def _claim(self, connection: Connection, batch: _Batch) -> None:
-        """Mark messages as consumed, and queue those for external subscribers.
+    @asynccontextmanager
+    async def _consuming(self, batch: _Batch) -> AsyncIterator[Connection]:
+        """Open a transaction that marks messages as consumed, and finally queues those for external subscribers.
 
         Raises:
             AlreadyConsumedError: If the offsets must be loaded again.
         """
-        if self._database.server_id != self._server_id:
-            raise AlreadyConsumedError
-        await self._inbox_factory(connection, self._group).claim(batch.claimed, self._stored_offsets)
-        for subscriber, deliveries in batch.copies.items():
-            await RetryQueue(connection, subscriber.group).add(deliveries, error="")
+        async with self._database.transaction() as connection:
+            if self._database.server_id != self._server_id:
+                raise AlreadyConsumedError
+            await self._inbox_factory(connection, self._group).claim(batch.claimed, self._stored_offsets)
+            yield connection
+            for subscriber, deliveries in batch.copies.items():
+                await append_jobs(connection, subscriber.group, list(map(to_job, deliveries)))
 
     async def _process(self, batch: _Batch) -> bool:
         """Run the handler on received messages or queue them for retry; return False if another replica was first."""
@@ -241,8 +242,8 @@ class Consumer:
                     await self._defer(batch, describe_exception(error))
         except AlreadyConsumedError:
             return False
-        for subscriber in batch.copies:
-            subscriber.wake()
+        if batch.copies:
+            self._retry_queue.wake()
         return True
 
     async def _apply_batch(self, batch: _Batch) -> None:
@@ -251,8 +252,7 @@ class Consumer:
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
         """
-        async with self._database.transaction() as connection:
-            await self._claim(connection, batch)
+        async with self._consuming(batch) as connection:
             after_commit = await self._apply_or_defer(connection, batch.handled) if batch.handled else None
             failpoint(f"consumer.before-commit:{self._group}")
         failpoint(f"consumer.after-commit:{self._group}")
@@ -275,24 +275,26 @@ class Consumer:
             if connection.is_closed:
                 raise
             self._log_deferral(deliveries, error)
-            await RetryQueue(connection, self._group).add(deliveries, describe_exception(error))
-            return self.redelivery.wake
+            await self._retry_queue.add(connection, deliveries, describe_exception(error))
+            return self._retry_queue.wake
 
     async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
         """Run the handler on messages just marked as consumed, and return the callback to run after the commit.
 
         A message is queued for retry instead if an earlier one with the same subject (ordering key) is still queued.
         """
-        retry_queue = RetryQueue(connection, self._group)
-        blocked_subjects = await retry_queue.find_blocked_subjects({delivery.subject for delivery in deliveries})
+        subjects = {delivery.subject for delivery in deliveries}
+        blocked_subjects = await self._retry_queue.find_blocked_subjects(connection, subjects)
         deferred = [delivery for delivery in deliveries if delivery.subject in blocked_subjects]
-        await retry_queue.add(deferred, "blocked by an earlier deferred message with the same subject")
         ready = [delivery for delivery in deliveries if delivery.subject not in blocked_subjects]
         on_applied = await self._run_handler(connection, ready) if ready else None
+        await self._retry_queue.add(
+            connection, deferred, "blocked by an earlier deferred message with the same subject"
+        )
 
         def after_commit() -> None:
             if deferred:
-                self.redelivery.wake()
+                self._retry_queue.wake()
             if on_applied is not None:
                 on_applied()
 
@@ -311,10 +313,9 @@ class Consumer:
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
         """
-        async with self._database.transaction() as connection:
-            await self._claim(connection, batch)
-            await RetryQueue(connection, self._group).add(batch.handled, error)
-        self.redelivery.wake()
+        async with self._consuming(batch) as connection:
+            await self._retry_queue.add(connection, batch.handled, error)
+        self._retry_queue.wake()
 
     async def _run_handler(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         return partial(self._on_committed, deliveries, await self._apply(connection, deliveries))
@@ -388,7 +389,7 @@ class Consumer:
                 "check whether this database or the publisher's lost data in a failover or a restore"
             )
             placeholder = DeliveredEvent("", topic_of(stream), "", "", stream, "", "", b"", stream, upto)
-            await RetryQueue(connection, self._group).add([placeholder], error, dead_lettered=True)
+            await self._retry_queue.add(connection, [placeholder], error, dead_lettered=True)
         log.error(
             "consumer skipped purged messages",
             extra={"group": self._group, "stream": stream, "after": after, "upto": upto},

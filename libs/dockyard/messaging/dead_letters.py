@@ -22,6 +22,7 @@ from dockyard.db.connection import Connection
 from dockyard.errors import ConflictError, InvalidRequestError, NotFoundError
 from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
+from dockyard.jobs.table import promote_successors
 from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID
 
 ID_MAX = 2**63 - 1
@@ -31,10 +32,13 @@ PARKED_BY_STATE = {"": [True, False], "dead-lettered": [True], "deferred": [Fals
 _ROW_ID = bindparam("message_id", type_=BigInteger)
 _AUDIT_PARAMS = [bindparam(name, type_=Text) for name in ("action_type", "operator", "justification", "evidence")]
 
-# A timer that has failed is shown as a message of the consumer group "timers".
-_TIMER_AS_MESSAGE = """
-    timer_id AS message_id, 'timers' AS consumer_group, key AS subject, command AS type, '' AS event_id,
-    parked, error, failures, due_at AS deferred_at
+# A job is shown as a message. The jobs that are not events are in the consumer groups "timers" and "wakes".
+_JOB_AS_MESSAGE = """
+    id AS message_id,
+    CASE split_part(kind, ':', 1) WHEN 'event' THEN substr(kind, 7) WHEN 'external' THEN kind
+                                  ELSE split_part(kind, ':', 1) || 's' END AS consumer_group,
+    key AS subject, coalesce(attributes->>'type', split_part(kind, ':', 2)) AS type,
+    coalesce(attributes->>'id', '') AS event_id, parked, error, failures, scheduled_at AS deferred_at
 """
 # So is a call to an outside system, in the group "external calls". A command that fails to cancel a pending action is
 # shown as that action, because an operator resolves it by stating the action's outcome.
@@ -50,9 +54,8 @@ SELECT_PAGE = text(
     SELECT message_id::text, consumer_group, subject, type, event_id,
            CASE WHEN parked THEN 'dead-lettered' ELSE 'deferred' END AS state,
            error, failures, deferred_at AS since, extract(epoch FROM now() - deferred_at)::float8 AS age_seconds
-      FROM (SELECT message_id, consumer_group, subject, type, event_id, parked, error, failures, deferred_at
-              FROM dockyard.deferred_messages
-            UNION ALL SELECT {_TIMER_AS_MESSAGE} FROM dockyard.durable_timers WHERE due_at <= now() AND error <> ''
+      FROM (SELECT {_JOB_AS_MESSAGE} FROM dockyard.jobs
+             WHERE scheduled_at <= now() AND (error <> '' OR attributes ? 'stream')
             UNION ALL SELECT {_CALL_AS_MESSAGE} FROM dockyard.external_calls AS calls WHERE error <> '') AS failed
      WHERE message_id > :after AND parked = ANY(:parked) ORDER BY failed.message_id LIMIT :limit
     """  # noqa: S608  (a constant)
@@ -72,28 +75,22 @@ _RECORD_ACTION = f"""
 # Only the first message of a subject can be a dead letter. Later messages stay queued behind it, in order.
 RETRY = text(
     f"""
-    WITH done AS (
-        UPDATE dockyard.deferred_messages SET parked = false, failures = 0
-         WHERE message_id = :message_id AND parked RETURNING *
-    ), timer AS (
-        UPDATE dockyard.durable_timers SET parked = false, failures = 0, due_at = now(), retry_at = NULL
-         WHERE timer_id = :message_id AND parked RETURNING {_TIMER_AS_MESSAGE}
+    WITH job AS (
+        UPDATE dockyard.jobs SET parked = false, failures = 0, failing_since = NULL, scheduled_at = now(),
+               due_at = CASE WHEN due_at IS NOT NULL THEN now() END
+         WHERE id = :message_id AND parked RETURNING {_JOB_AS_MESSAGE}
     ), call AS (
         UPDATE dockyard.external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES},
                first_attempted_at = CASE :evidence WHEN '' THEN first_attempted_at END
          WHERE call_id = :message_id AND parked RETURNING {_CALL_AS_MESSAGE}, step, operation
-    ), acted (message) AS (
-        SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer
-        UNION ALL SELECT to_jsonb(call) FROM call)
+    ), acted (message) AS (SELECT to_jsonb(job) FROM job UNION ALL SELECT to_jsonb(call) FROM call)
     {_RECORD_ACTION}
     """  # noqa: S608  (a constant)
 ).bindparams(_ROW_ID, *_AUDIT_PARAMS)
 SKIP = text(
     f"""
-    WITH done AS (DELETE FROM dockyard.deferred_messages WHERE message_id = :message_id AND parked RETURNING *),
-         timer AS (DELETE FROM dockyard.durable_timers WHERE timer_id = :message_id AND parked
-                   RETURNING {_TIMER_AS_MESSAGE}),
-         acted (message) AS (SELECT to_jsonb(done) FROM done UNION ALL SELECT to_jsonb(timer) FROM timer)
+    WITH job AS (DELETE FROM dockyard.jobs WHERE id = :message_id AND parked RETURNING {_JOB_AS_MESSAGE}),
+         acted (message) AS (SELECT to_jsonb(job) FROM job)
     {_RECORD_ACTION}
     """  # noqa: S608  (a constant)
 ).bindparams(_ROW_ID, *_AUDIT_PARAMS)
@@ -112,6 +109,7 @@ SELECT_ACTIONS = text(
      WHERE action_id < :before ORDER BY message_actions.action_id DESC LIMIT :limit
     """  # noqa: S608  (a constant)
 ).bindparams(bindparam("before", type_=BigInteger), bindparam("limit", type_=Integer))
+SELECT_KEY = text("SELECT kind, key FROM dockyard.jobs WHERE id = :message_id").bindparams(_ROW_ID)
 SELECT_FAILING_CALL = text(
     "SELECT 1 FROM dockyard.external_calls WHERE call_id = :message_id AND error <> ''"
 ).bindparams(_ROW_ID)
@@ -273,7 +271,11 @@ def dead_letter_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
     @routes.post("/{message_id}/skip", dependencies=OPERATORS)
     async def skip_message(message_id: MessageId, body: SkipDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Discard a dead letter without applying it. The audit log keeps its description and the evidence."""
-        async with get_context().database.read() as connection:
-            return await record_action(connection, SKIP, "skip", int(message_id), body)
+        async with get_context().database.transaction() as connection:
+            keys = await connection.execute(SELECT_KEY, {"message_id": int(message_id)})
+            entry = await record_action(connection, SKIP, "skip", int(message_id), body)
+            for kind, key in keys:
+                await promote_successors(connection, kind, [key])
+        return entry
 
     return routes

@@ -1,11 +1,11 @@
 """A service's declared topics and subscriptions, from which its relay and consumers are started."""
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 from dockyard.core.context import ServiceContext
+from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.consumer import Consumer
-from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription, watch_abandoned_queues
+from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
@@ -69,7 +69,7 @@ class ServiceMessaging:
         Raises:
             StartupError: If the Redis server is misconfigured.
         """
-        context.add_task(partial(watch_abandoned_queues, context, self.external.keys()))
+        context.get(JobQueue)  # Even without topics, it parks the messages of removed subscribers.
         if not (self.published or self.subscriptions):
             return
         read = {
@@ -87,7 +87,7 @@ class ServiceMessaging:
                 ExternalSubscriber(context, item) for item in self.external.values() if item.selector.topic is topic
             ]
             consumer = Consumer(
-                context.database,
+                context,
                 broker,
                 topic,
                 context.name,
@@ -99,9 +99,6 @@ class ServiceMessaging:
                 external=external,
             )
             context.add_task(consumer.run)
-            for subscriber in external:
-                context.add_task(subscriber.run)
-                context.on_drain(subscriber.drain)
 
 
 def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:

@@ -13,7 +13,7 @@ from dockyard.errors import UnknownContractError, check_timeout
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import Invocation, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.redelivery import AfterCommit
+from dockyard.messaging.retry_queue import AfterCommit
 from dockyard.messaging.topics import Topic
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import restore_context, use_context

@@ -43,7 +43,7 @@ from dockyard.payloads import Codec, codec_for
 from dockyard.personal_data import refuse_personal_data
 from dockyard.runtime.caller import ClientKey
 from dockyard.runtime.request_metadata import callers_key, report_command
-from dockyard.timers.runner import TimerRunner
+from dockyard.timers.runner import declare_timers
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
@@ -238,7 +238,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         """Create the command's queue in a running service. The service calls this at startup."""
         context.get(self._create_executor)
         context.get(start_key_purge)
-        context.get(TimerRunner).add(self)
+        declare_timers(context, self)
         if self._keep_keys is not None:
             context.get(KeyPurge).hooks[self.name] = self._keep_keys
 

@@ -15,6 +15,7 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import WAIT_MAX, check_timedelta
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import check_handler, check_plain_function, name_of
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.participant.action import NAME_PATTERN, Action
 from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.payloads import Codec
@@ -41,7 +42,6 @@ from dockyard.saga.definition import (
     LocalActivity,
     OtherSteps,
     RemoteActivity,
-    RetryPolicy,
     Step,
     StepKind,
     WaitActivity,

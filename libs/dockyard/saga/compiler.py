@@ -13,6 +13,7 @@ from typing import Any
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.execution.barrier import Operation
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec
 from dockyard.saga.definition import (
@@ -25,7 +26,6 @@ from dockyard.saga.definition import (
     LocalActivity,
     Prefetch,
     RemoteActivity,
-    RetryPolicy,
     SagaPlan,
     Step,
     StepKind,

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.execution.barrier import Operation
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec
 from dockyard.saga.run import Failure, SagaRun
@@ -28,6 +29,7 @@ CONCURRENCY_MAX = 100
 # For how long attempts that only waited in a queue are not counted before the pivot. TCC and two-phase commit must stay
 # below the defaults of `HOLD_TIMEOUT_SECONDS` and `PREPARED_TX_RESOLVE_AFTER_SECONDS`.
 QUEUE_WAIT_SECONDS, HOLDING_QUEUE_WAIT_SECONDS = 600.0, 15.0
+UNDO_RETRY = RetryPolicy(attempts_max=60, delay_seconds_max=2.0)
 NO_PAYLOAD: Codec[Any] = Codec(None)
 
 # The participants inside the coordinator's process. No service can have these names.
@@ -213,28 +215,6 @@ class Items:
 
 
 @dataclass(frozen=True, slots=True)
-class RetryPolicy:
-    """The retry policy of a saga step: exponential backoff from `first_delay_seconds` to `delay_seconds_max`.
-
-    Attributes:
-        attempts_max: The number of attempts that may fail at a reachable participant. Before the pivot it also limits,
-            with a separate count, the attempts that find the participant unreachable.
-        first_delay_seconds: The delay before the second attempt. Each further delay is twice as long.
-        delay_seconds_max: The longest delay.
-    """
-
-    attempts_max: int = 10
-    first_delay_seconds: float = 0.1
-    delay_seconds_max: float = 5.0
-
-    def delay_seconds(self, attempt: int) -> float:
-        """Return the seconds of exponential backoff before an attempt of a saga step. Attempt 1 has no delay."""
-        if attempt <= 1:
-            return 0.0
-        return min(self.first_delay_seconds * 2.0 ** min(attempt - 2, 30), self.delay_seconds_max)
-
-
-@dataclass(frozen=True, slots=True)
 class Step:
     """One step of a saga: an action, its compensation, their retry policies, and the type of its result.
 
@@ -266,8 +246,8 @@ class Step:
     do: Activity
     undo: Activity | Literal[_NoCompensationSentinel.TO_UNDO] | None = None
     kind: StepKind = StepKind.COMPENSATABLE
-    retry: RetryPolicy = RetryPolicy()
-    undo_retry: RetryPolicy = RetryPolicy(attempts_max=60, delay_seconds_max=2.0)
+    retry: RetryPolicy = field(default_factory=RetryPolicy)
+    undo_retry: RetryPolicy = UNDO_RETRY
     group: str = ""
     result_codec: Codec[Any] = NO_PAYLOAD
     resource: str = ""

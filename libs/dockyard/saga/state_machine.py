@@ -47,7 +47,8 @@ import msgspec
 from msgspec.structs import replace
 
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.saga.definition import RetryPolicy, SagaPlan, Step, StepGroup, StepKind
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
     REQUEST_FAILED,
     WAIT_TIMED_OUT,

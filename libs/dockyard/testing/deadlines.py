@@ -12,7 +12,7 @@ from dockyard.errors import check_timedelta
 STOPS_MAX = 200
 
 NEXT_DEADLINE = """
-    SELECT least((SELECT min(due_at) FROM dockyard.durable_timers WHERE NOT parked),
+    SELECT least((SELECT min(scheduled_at) FROM dockyard.jobs WHERE kind LIKE 'timer:%' AND NOT parked),
                  (SELECT min(wake_at) FROM dockyard.sagas WHERE status = 'waiting'),
                  (SELECT min(pending_until) FROM dockyard.external_calls WHERE pending_until > now())) - now()
 """
@@ -28,7 +28,10 @@ MOVES = (
      WHERE pending_until IS NOT NULL
     """,
     "UPDATE dockyard.tracked_choreographies SET deadline_at = deadline_at - $1::interval WHERE status <> 'ended'",
-    "UPDATE dockyard.durable_timers SET due_at = due_at - $1::interval WHERE NOT parked",
+    """
+    UPDATE dockyard.jobs SET scheduled_at = scheduled_at - $1::interval, due_at = due_at - $1
+     WHERE kind LIKE 'timer:%' AND NOT parked
+    """,
 )
 
 

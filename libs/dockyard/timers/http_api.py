@@ -17,10 +17,12 @@ from dockyard.validation import KEYWORD
 
 SELECT_PAGE = text(
     """
-    SELECT timer_id::text, command, key, due_at,
-           CASE WHEN parked THEN 'dead-lettered' WHEN due_at <= now() THEN 'due' ELSE 'scheduled' END, failures, error
-      FROM dockyard.durable_timers WHERE (due_at, timer_id) > (:due_at, :timer_id) AND :command IN ('', command)
-     ORDER BY due_at, durable_timers.timer_id LIMIT :limit
+    SELECT id::text, substr(kind, 7), key, scheduled_at,
+           CASE WHEN parked THEN 'dead-lettered' WHEN scheduled_at <= now() THEN 'due' ELSE 'scheduled' END,
+           failures, error
+      FROM dockyard.jobs
+     WHERE (scheduled_at, id) > (:due_at, :timer_id) AND kind LIKE 'timer:%' AND :command IN ('', substr(kind, 7))
+     ORDER BY scheduled_at, jobs.id LIMIT :limit
     """
 )
 EPOCH, MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), timedelta(microseconds=1)

@@ -295,14 +295,10 @@ async def test_a_parked_cancellation_is_a_warning_and_no_violation(
 
 async def test_dead_letters_and_forced_actions_are_reported_as_warnings(databases: dict[str, str]) -> None:
     insert_dead_letters = """
-        INSERT INTO dockyard.deferred_messages (consumer_group, subject, event_id, stream, number, type, source, time,
-                                      traceparent, data, error, parked)
-        VALUES ('some-group', 'ord_1', 'evt_1', 'orders:order:1', 1, 'OrderConfirmed', '', '', '', '',
-                'ValueError: first', true),
-               ('some-group', 'ord_1', 'evt_2', 'orders:order:1', 2, 'OrderShipped', '', '', '', '',
-                'blocked by an earlier message', false),
-               ('some-group', 'ord_2', 'evt_3', 'orders:order:1', 3, 'OrderConfirmed', '', '', '', '',
-                'lock timeout', false)
+        INSERT INTO dockyard.jobs (kind, key, attributes, error, parked, due_at)
+        VALUES ('event:some-group', 'ord_1', '{"stream": "orders"}', 'ValueError: first', true, now()),
+               ('event:some-group', 'ord_1', '{"stream": "orders"}', 'blocked by an earlier message', false, NULL),
+               ('event:some-group', 'ord_2', '{"stream": "orders"}', 'lock timeout', false, now())
     """
     for name in ("order", "inventory", "payment", "shipping"):
         await execute(databases[name], insert_dead_letters)

@@ -11,10 +11,10 @@ from dockyard.audit.builtin_invariants import choreographies_finish, timers_fire
 from dockyard.audit.databases import open_databases
 from dockyard.choreography import ChoreographyTracker
 from dockyard.choreography.tracked_rows import CHOREOGRAPHY_BACKLOG
+from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.testing.deadlines import MOVES
-from dockyard.timers.runner import TimerRunner
 from examples.how_to.tracked_choreography import (
     ROOMS,
     STAYS,
@@ -74,7 +74,7 @@ async def record(tracker: ChoreographyTracker, key: str, event: object) -> list[
 async def advance(trips: RunningService, time: timedelta) -> None:
     for statement in MOVES:
         await trips.rows(statement, time)
-    await trips.context.get(TimerRunner).fire_due()
+    await trips.context.get(JobQueue).run_due()
 
 
 async def get(trips: RunningService, path: str) -> Any:
@@ -105,7 +105,7 @@ async def test_a_wait_outlasts_the_timeout_and_is_settled(trips: RunningService)
     assert (await trips.admin_http.get("/v1/transactions?state=waiting")).json()["transactions"][0]["kind"] == "stay"
     await deliver(service, ROOMS, (stay_id, RoomReserved()))
     await advance(trips, HOUR)
-    assert (await state(trips, stay_id), await abort_codes(), await trips.rows("TABLE dockyard.durable_timers")) == (
+    assert (await state(trips, stay_id), await abort_codes(), await trips.rows("TABLE dockyard.jobs")) == (
         "completed",
         [],
         [],
@@ -148,8 +148,8 @@ async def test_participants_must_keep_the_records_of_a_wait(trips: RunningServic
 
 async def test_a_stale_timer_aborts_nothing(trips: RunningService) -> None:
     stay_id = await start_waiting()
-    await trips.rows("UPDATE dockyard.durable_timers SET due_at = now()")
-    assert await trips.context.get(TimerRunner).fire_due() == 1
+    await trips.rows("UPDATE dockyard.jobs SET due_at = now()")
+    assert await trips.context.get(JobQueue).run_due() == 1
     assert (await state(trips, stay_id), await abort_codes()) == ("waiting", [])
     await advance(trips, 2 * HOUR)
     assert await abort_codes() == ["wait-timed-out"]

@@ -38,8 +38,8 @@ ORDER_TOPICS = (ORDERS, CHECKOUTS)
 PENDING_MESSAGES_QUERY = """
     SELECT event_id FROM dockyard.outbox WHERE number IS NULL
      UNION ALL
-    SELECT event_id FROM dockyard.deferred_messages WHERE (consumer_group, subject) NOT IN (
-        SELECT consumer_group, subject FROM dockyard.deferred_messages WHERE parked)
+    SELECT attributes->>'id' FROM dockyard.jobs
+     WHERE attributes ? 'stream' AND (kind, key) NOT IN (SELECT kind, key FROM dockyard.jobs WHERE parked)
 """
 
 

@@ -80,9 +80,7 @@ class System:
 
         async def is_finished() -> bool:
             unfinished = await self.trips.rows("SELECT FROM dockyard.sagas WHERE status <> 'ended'")
-            leftovers = await self.visas.rows(
-                "SELECT FROM dockyard.external_calls UNION ALL SELECT FROM dockyard.coordinator_wakes"
-            )
+            leftovers = await self.visas.rows("SELECT FROM dockyard.external_calls UNION ALL SELECT FROM dockyard.jobs")
             return not unfinished and not leftovers
 
         await until(is_finished)

@@ -106,7 +106,7 @@ async def remind(tx: Transaction, request: Text) -> None:
 
 COUNT_WRITES = """
     SELECT (SELECT count(*) FROM events WHERE text = 'mine'), (SELECT count(*) FROM dockyard.sagas),
-           (SELECT count(*) FROM dockyard.outbox), (SELECT count(*) FROM dockyard.durable_timers),
+           (SELECT count(*) FROM dockyard.outbox), (SELECT count(*) FROM dockyard.jobs),
            (SELECT count(*) FROM dockyard.events)
 """
 EVERYTHING, NOTHING = [(1, 1, 1, 1, 1)], [(0, 0, 0, 0, 0)]

@@ -30,11 +30,10 @@ from dockyard import (
 from dockyard.erasure import ErasureRequest, erase_action, eraser, older_data
 from dockyard.erasure.contract import ErasureResult
 from dockyard.errors import StartupError
-from dockyard.messaging.delivery_queue import DeliveryQueue, FailedDelivery
+from dockyard.jobs.queue import JobKind, JobQueue
+from dockyard.jobs.table import Job, append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.redelivery import RedeliveryWorker
-from dockyard.messaging.retry_queue import RetryQueue
-from dockyard.timers.runner import TimerRunner
+from dockyard.messaging.retry_queue import to_job
 from examples.how_to import erasure as guide
 from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (
@@ -55,6 +54,7 @@ from tests.integration.erasure.club import (
     address_of,
     invitation,
 )
+from tests.jobs import run_jobs
 from tests.running_service import RunningService, rows, run_service
 from tests.server_processes import NAMESPACE
 from tests.stored_text import keys_with, tables_with
@@ -63,9 +63,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # An id that JSON escapes, and another that contains it.
 ADA, GRACE = 'a"\\dä', 'a"\\dä2'
-ALL_HANDLED = (
-    "SELECT WHERE NOT EXISTS (TABLE dockyard.deferred_messages) AND NOT EXISTS (TABLE dockyard.durable_timers)"
-)
+ALL_HANDLED = "SELECT WHERE NOT EXISTS (TABLE dockyard.jobs)"
 SELECT_LOCK_WAITS = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 RETENTION_PAGE = Path(__file__).parents[3] / "docs/data-retention.md"
 
@@ -215,8 +213,8 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
     }
     async with run_service(club.service, url, background_tasks=True, **settings) as running:
         test = RunningClub(club, running)
-        await until(lambda: running.rows("SELECT FROM dockyard.deferred_messages WHERE parked HAVING count(*) = 2"))
-        ids = dict(await running.rows("SELECT subject, message_id FROM dockyard.deferred_messages"))
+        await until(lambda: running.rows("SELECT FROM dockyard.jobs WHERE parked HAVING count(*) = 2"))
+        ids = dict(await running.rows("SELECT key, id FROM dockyard.jobs"))
 
         async def act(action: str, key: str, **body: str) -> None:
             path, headers = f"/v1/messages/{ids[key]}/{action}", {"Idempotency-Key": key}
@@ -225,51 +223,31 @@ async def test_messages_dead_letters_and_timers_lose_the_fields(url: str, clean_
             ).raise_for_status()
 
         await act("skip", "skipped", evidence="a test")
-        assert "dockyard.deferred_messages" in await test.places(ADA)
+        assert "dockyard.jobs" in await test.places(ADA)
         await test.erase(ADA)
         assert (await test.places(ADA), keys_with(clean_redis, address_of(ADA))) == (set(), set())
 
         club.is_broken = False
         await act("retry", "retried")
-        await running.rows("UPDATE dockyard.durable_timers SET due_at = now()")
+        await running.rows("UPDATE dockyard.jobs SET due_at = now()")
         await until(lambda: running.rows(ALL_HANDLED))
     assert sorted(club.received, key=str) == [[address_of(GRACE), None], [None, address_of(GRACE)]]
 
 
-async def queue_invitation(running: RunningService) -> None:
+async def test_an_attempt_that_fails_after_the_erasure_stores_no_error_text(url: str) -> None:
     data = invitation(ADA).model_dump_json(by_alias=True).encode()
     message = DeliveredEvent("1", "invitations", "GuestsInvited", "", "key", "", "", data, "invitations:0", 1)
-    async with running.context.database.transaction() as connection:
-        await RetryQueue(connection, "mail").add([message], "")
 
+    async def fail_after_the_erasure(job: Job) -> None:
+        await RunningClub(club, running).erase(ADA)
+        raise ValueError(address_of(ADA))
 
-async def test_an_external_delivery_that_fails_after_the_erasure_stores_no_error_text(url: str) -> None:
     async with run_service((club := Club()).service, url) as running:
-        test, queue = RunningClub(club, running), DeliveryQueue(running.context.database, "mail")
-        await queue_invitation(running)
-        (message,) = await queue.lease((await queue.scan("", 1)).due_ids, WAIT_TIMEOUT_SECONDS)
-        await test.erase(ADA)
-        await queue.record_failures([FailedDelivery(message, address_of(ADA), counts=True, delay_seconds=0)])
-        assert await running.rows("SELECT failures, error FROM dockyard.deferred_messages") == [
-            (1, "personal data was erased")
-        ]
-
-
-async def test_a_redelivery_that_fails_during_the_erasure_stores_no_error_text(url: str) -> None:
-    async with run_service((club := Club()).service, url) as running:
-        async with asyncio.TaskGroup() as group:
-
-            async def fail_when_the_erasure_waits(*_: object) -> None:
-                group.create_task(RunningClub(club, running).erase(ADA))
-                await until(lambda: running.rows(SELECT_LOCK_WAITS))
-                raise ValueError(address_of(ADA))
-
-            await queue_invitation(running)
-            database, clock = running.context.database, running.context.clock
-            await RedeliveryWorker(database, "mail", fail_when_the_erasure_waits, clock, is_grouped=False).step()
-        assert await running.rows("SELECT failures, error FROM dockyard.deferred_messages") == [
-            (1, "personal data was erased")
-        ]
+        running.context.get(JobQueue).declare(JobKind("external:mail", fail_after_the_erasure, "mail"))
+        async with running.context.database.transaction() as connection:
+            await append_jobs(connection, "external:mail", [to_job(message)], "the address is " + address_of(ADA))
+        assert await run_jobs(running.context) == 1
+        assert await running.rows("SELECT failures, error FROM dockyard.jobs") == [(0, "personal data was erased")]
 
 
 @pytest.mark.usefixtures("no_cache_wait")
@@ -302,10 +280,10 @@ class GuestList:
 async def test_a_timer_that_is_firing_cannot_store_the_data_afterwards(url: str) -> None:
     guests = GuestList(club := Club())
     async with run_service(club.service, url) as running, asyncio.TaskGroup() as group:
-        test, timers = RunningClub(club, running), running.context.get(TimerRunner)
+        test, timers = RunningClub(club, running), running.context.get(JobQueue)
         async with club.service.transaction() as tx:
             tx.schedule(guests.add, Guest.of(ADA), after=timedelta(0))
-        firing = group.create_task(timers.fire_due())
+        firing = group.create_task(timers.run_due())
         await guests.has_read.wait()
         await test.erase(ADA)
         guests.may_commit.set()
@@ -318,7 +296,7 @@ async def test_a_timer_from_an_earlier_reader_cannot_fire_after_the_function(url
     class LateClub(Club):
         async def erase_member(self, tx: Transaction, request: ErasureRequest) -> None:
             await super().erase_member(tx, request)
-            await group.create_task(self.service.context.get(TimerRunner).fire_due(), context=Context())
+            await group.create_task(self.service.context.get(JobQueue).run_due(), context=Context())
 
     guests = GuestList(club := LateClub())
     guests.may_commit.set()

@@ -159,7 +159,7 @@ def subscriber(service: Service[Any], *, group_commit: bool) -> Invoker:
     async def invoke(running: RunningService, name: str) -> None:
         async with service.transaction() as tx:
             tx.publish(NOTES, Note(name), key=name)
-        await until_handled(running, name, "SELECT subject FROM dockyard.deferred_messages WHERE failures > 0")
+        await until_handled(running, name, "SELECT key FROM dockyard.jobs WHERE failures > 0")
 
     return invoke
 

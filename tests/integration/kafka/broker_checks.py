@@ -198,7 +198,7 @@ async def test_every_message_crosses_the_bridge_through_kills_rebalances_and_a_r
     assert await wait_for_effects(database, 5000) == list(range(5000))
     for (numbers,) in await rows(database, "SELECT array_agg(number ORDER BY position) FROM effects GROUP BY key"):
         assert numbers == sorted(numbers)
-    assert await rows(database, "SELECT error FROM dockyard.deferred_messages WHERE parked") == []
+    assert await rows(database, "SELECT error FROM dockyard.jobs WHERE parked") == []
     check_exported(records, 5000, frozen_before=3000)
 
 
@@ -313,7 +313,7 @@ async def test_an_outage_is_lag_and_makes_no_dead_letter(broker: Broker, run_rel
                     tx.publish(READINGS, Reading(number), key="key-0")
             await until(is_lagging, WAIT_SECONDS, 0.1)
             assert (await relay.http.get("/readyz")).status_code == 200
-            assert await relay.rows("SELECT max(failures), count(*) FROM dockyard.deferred_messages") == [(0, 99)]
+            assert await relay.rows("SELECT max(failures), count(*) FROM dockyard.jobs") == [(0, 99)]
             assert await relay.rows("SELECT count(*) FROM dockyard.outbox") == [(0,)]
         finally:
             broker.start()

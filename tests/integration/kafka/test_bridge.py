@@ -16,14 +16,16 @@ from dockyard import InDoubtError, Personal, Saga, SagaRun, Service, Topic, Tran
 from dockyard.db.connection import Connection
 from dockyard.erasure.eraser import Eraser
 from dockyard.errors import StartupError
+from dockyard.jobs import queue, retry_rule
 from dockyard.kafka import KafkaBridge, KafkaMessage, client, importer
 from dockyard.kafka.importer import Importer, ImportHandler
 from dockyard.kafka.records import KafkaRecord
 from dockyard.kafka.settings import KafkaSettings
-from dockyard.messaging import external_subscriber, redelivery
+from dockyard.messaging import retry_queue
 from dockyard.messaging.inbox import AlreadyConsumedError
 from dockyard.payloads import codec_for
 from tests.integration.kafka.relay import READINGS, Reading, store
+from tests.jobs import run_jobs
 from tests.running_service import RunningService, run_service
 from tests.server_processes import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -74,8 +76,7 @@ async def importing(
 
 @pytest.fixture(autouse=True)
 def one_immediate_retry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(redelivery, "FAILURES_MAX", 1)
-    monkeypatch.setattr(redelivery, "RETRY_DELAY_SECONDS", 0)
+    monkeypatch.setattr(retry_queue, "RETRY", retry_rule.RetryPolicy(1, 0))
 
 
 def reading(number: int, key: bytes | None = b"a", **attributes: str) -> KafkaRecord:
@@ -108,7 +109,7 @@ async def test_odd_records_are_handled_or_become_dead_letters(database: str) -> 
         replica = await test.join()
         for offset, record in enumerate([*invalid, *(reading(1, key) for key in keys)]):
             await replica.handle(0, offset, record)
-        await replica.redelivery.step()
+        await run_jobs(test.running.context)
         dead_letters = await test.dead_letters()
         assert len(dead_letters) == len(invalid)
         assert "offset 0" in dead_letters[0]["error"] and "tombstone" in dead_letters[0]["error"]
@@ -128,12 +129,12 @@ async def test_a_dead_letter_holds_back_only_its_key_until_it_is_retried(databas
         replica = await test.join()
         for offset, record in enumerate([reading(0, type="fails"), reading(1), reading(2, b"b")]):
             await replica.handle(0, offset, record)
-        await replica.redelivery.step()
+        await run_jobs(test.running.context)
         assert await test.effects() == [("b", 2)]
         (dead_letter,) = await test.dead_letters()
         await test.act("retry", dead_letter)
         test.handlers["fails"] = test.handlers["*"]
-        while await replica.redelivery.step():
+        while await run_jobs(test.running.context):
             pass
         assert await test.effects() == [("b", 2), ("a", 0), ("a", 1)]
 
@@ -149,7 +150,7 @@ async def test_a_lost_database_connection_makes_no_dead_letter(database: str) ->
     async with importing(database, {"*": handle}) as test:
         replica = await test.join()
         await replica.handle(0, 0, reading(0))
-        while await replica.redelivery.step():
+        while await run_jobs(test.running.context):
             pass
         assert await test.effects() == [("a", 0)]
 
@@ -170,7 +171,7 @@ async def test_a_commit_in_doubt_does_not_queue_the_record_again(
         with pytest.raises(AlreadyConsumedError):
             await replica.handle(0, 0, reading(0))
         assert await test.effects() == [("a", 0)]
-        assert await test.running.rows("SELECT FROM dockyard.deferred_messages") == []
+        assert await test.running.rows("SELECT FROM dockyard.jobs") == []
 
 
 async def test_a_handler_starts_a_saga_and_cannot_use_its_transaction_later(database: str) -> None:
@@ -213,7 +214,7 @@ async def test_cloudevents_reach_the_handler_of_their_type_once(database: str) -
         for offset, record in enumerate(records):
             await replica.handle(0, offset, record)
         assert await test.effects() == [("a", 1), ("a", 3)]
-        assert await test.running.rows("SELECT number FROM dockyard.deferred_messages") == [(5,)]
+        assert await test.running.rows("SELECT (attributes->'number')::int FROM dockyard.jobs") == [(5,)]
 
 
 async def test_an_import_pauses_for_a_recreated_topic_and_for_too_many_failures(
@@ -251,7 +252,7 @@ async def test_an_erasure_reaches_a_failed_message(database: str) -> None:
             0, 0, KafkaRecord(b"ada", b'{"street": "Quay"}', {"ce_type": b"moved"})
         )
         await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
-        assert await running.rows("SELECT data, error FROM dockyard.deferred_messages") == [
+        assert await running.rows("SELECT data, error FROM dockyard.jobs") == [
             (b'{"street":null}', "personal data was erased")
         ]
 
@@ -260,8 +261,8 @@ async def test_events_that_are_left_out_do_not_hide_an_outage(
     database: str, clean_redis: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(client.PRODUCER_CONFIG, "delivery.timeout.ms", 10)
-    for name, seconds in {"OUTAGE_PAUSE_SECONDS": 0, "RECOVERY_SECONDS": 0, "KEY_OUTAGE_SECONDS_MAX": -1}.items():
-        monkeypatch.setattr(external_subscriber, name, seconds)
+    monkeypatch.setattr(queue, "RECOVERY_SECONDS", 0)
+    monkeypatch.setitem(retry_rule.UNCOUNTED_SECONDS, retry_rule.FailureCause.PARTIAL_OUTAGE, 0)
     service: Service[Any] = Service("relay")
     service.publishes(READINGS)
     KafkaBridge(service, SETTINGS).export(
@@ -272,8 +273,8 @@ async def test_events_that_are_left_out_do_not_hide_an_outage(
         async with service.transaction() as tx:
             for number in range(2):
                 tx.publish(READINGS, Reading(number), key="a")
-        await until(lambda: running.rows("SELECT FROM dockyard.deferred_messages WHERE error <> ''"))
-        assert await running.rows("SELECT failures FROM dockyard.deferred_messages") == [(0,)]
+        await until(lambda: running.rows("SELECT FROM dockyard.jobs WHERE error <> ''"))
+        assert await running.rows("SELECT failures FROM dockyard.jobs") == [(0,)]
 
 
 async def test_exports_have_a_queue_each_and_share_one_producer(database: str) -> None:

@@ -35,7 +35,7 @@ def new_service(make_database: DatabaseFactory, clean_redis: str) -> ServiceFact
 @pytest_asyncio.fixture
 async def harness(make_database: DatabaseFactory, clean_redis: str) -> AsyncIterator[MessagingHarness]:
     url = await make_database("messaging", seed_sql=[EFFECTS_DDL])
-    harness = MessagingHarness(url, clean_redis)
+    harness = await MessagingHarness.open(url, clean_redis)
     # A consumer that starts after events were published would first wait for their verification.
     for consumer in harness.consumers.values():
         await consumer.step(0)

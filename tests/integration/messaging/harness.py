@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -9,20 +10,23 @@ from typing import Any
 import asyncpg
 from sqlalchemy import text
 
+from dockyard import ServiceContext, ServiceSettings
+from dockyard.core.context import open_context
 from dockyard.db.connection import Connection
-from dockyard.db.database import Database
 from dockyard.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from dockyard.messaging.outbox import Outbox
-from dockyard.messaging.redelivery import RedeliveryWorker
 from dockyard.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
 from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
 from dockyard.messaging.topics import Topic, stream_for
-from dockyard.runtime.clock import Clock
+from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS
+from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.runtime.redis_client import open_redis
 from tests import kept_connections
 from tests.fakes.manual_clock import ManualClock
+from tests.jobs import run_jobs
 from tests.server_processes import NAMESPACE
+from tests.tokens import AUTH_SETTINGS
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PREFIX = STREAM_PREFIX.format(NAMESPACE)
@@ -56,10 +60,11 @@ def stream_key(subject: str) -> str:
 class MessagingHarness:
     """Test harness with an outbox relay and two consumer groups on one database, which a test drives step by step."""
 
-    def __init__(self, url: str, redis_url: str) -> None:
-        self.url = url
+    def __init__(self, context: ServiceContext, redis_url: str, stack: AsyncExitStack) -> None:
+        self.context, self._stack = context, stack
+        self.url = context.settings.database_url
         self.clock = InstantSleepClock()
-        self.database = Database.open(url, 8, "test")
+        self.database = context.database
         self.broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
         self.redis = open_redis(redis_url)
         # The ids of the events whose handler raises, and a hook that runs before each event is applied.
@@ -67,6 +72,13 @@ class MessagingHarness:
         self.before_apply: Callable[[Connection, DeliveredEvent], Any] = no_op
         self.relay = self.new_relay()
         self.consumers = {group: self.new_consumer(group) for group in GROUPS}
+
+    @classmethod
+    async def open(cls, url: str, redis_url: str) -> "MessagingHarness":
+        options: dict[str, Any] = {"group_commit_timeout_seconds": 60, **AUTH_SETTINGS}
+        settings, stack = ServiceSettings(database_url=url, http_port=1, admin_http_port=1, **options), AsyncExitStack()
+        context = await stack.enter_async_context(open_context("test", settings, SystemClock(), ALL_SAFEGUARDS))
+        return cls(context, redis_url, stack)
 
     def new_relay(self, clock: Clock | None = None, broker: RedisStreamsBroker | None = None) -> OutboxRelay:
         return OutboxRelay(self.database, broker or self.broker, "trips", [TOPIC], clock or self.clock)
@@ -80,7 +92,7 @@ class MessagingHarness:
                 values = {"consumer_group": group, "event_id": delivery.id, "subject": delivery.subject}
                 await connection.execute(INSERT_EFFECT, values)
 
-        return Consumer(self.database, self.broker, TOPIC, group.removesuffix("-trips"), apply, clock or self.clock)
+        return Consumer(self.context, self.broker, TOPIC, group.removesuffix("-trips"), apply, clock or self.clock)
 
     async def send(self, *events: tuple[str, str]) -> None:
         """Add test events, each an (event id, ordering key) pair, to the outbox in one transaction."""
@@ -98,11 +110,7 @@ class MessagingHarness:
             await run_until_idle(partial(self.consumers[group].step, 0))
             self.clock.advance(OFFSET_RESYNC_INTERVAL_SECONDS)
             await self.consumers[group].step(0)  # reports the offsets to the broker
-            await run_until_idle(partial(self._redeliver, self.consumers[group].redelivery))
-
-    async def _redeliver(self, worker: RedeliveryWorker) -> int:
-        self.clock.advance(10)
-        return await worker.step()
+            await run_until_idle(partial(run_jobs, self.context, f"event:{group}"))
 
     async def deliver(self, *groups: str) -> None:
         """Publish all outbox events and consume them, in two rounds so that republished events also arrive."""
@@ -120,7 +128,7 @@ class MessagingHarness:
 
     async def deferred_ids(self, *, dead_lettered: bool) -> list[str]:
         """Return the event ids of the dead letters, or of the messages that wait for a retry, oldest first."""
-        query = "SELECT event_id FROM dockyard.deferred_messages WHERE parked = $1 ORDER BY message_id"
+        query = "SELECT attributes->>'id' FROM dockyard.jobs WHERE parked = $1 ORDER BY id"
         return [str(row[0]) for row in await self.rows(query, dead_lettered)]
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
@@ -129,7 +137,7 @@ class MessagingHarness:
     async def close(self) -> None:
         await self.redis.aclose()
         await self.broker.close()
-        await self.database.close()
+        await self._stack.aclose()
 
 
 async def run_until_idle(step: Callable[[], Awaitable[int]]) -> None:

@@ -141,7 +141,7 @@ async def test_a_restored_consumer_dead_letters_the_purged_range_and_continues(h
     await harness.send(*numbered_events(2, after=4))
     await harness.deliver()
     assert await harness.effects() == ids(numbered_events(6))
-    ((error,),) = await harness.rows("SELECT error FROM dockyard.deferred_messages WHERE parked")
+    ((error,),) = await harness.rows("SELECT error FROM dockyard.jobs WHERE parked")
     assert error.startswith("messages 2 to 4 of trips:trips:")
 
 

@@ -30,7 +30,7 @@ def server() -> Iterator[PrivatePostgres]:
 @pytest_asyncio.fixture
 async def harness(server: PrivatePostgres, clean_redis: str) -> AsyncIterator[MessagingHarness]:
     """Provide a harness that has delivered and purged `KEPT`, and whose server has a snapshot of that state."""
-    harness = MessagingHarness(server.url, clean_redis)
+    harness = await MessagingHarness.open(server.url, clean_redis)
     for statement in ("DROP SCHEMA IF EXISTS public, dockyard CASCADE", "CREATE SCHEMA public", EFFECTS_DDL):
         await harness.rows(statement)
     await migrate(server.url)

@@ -14,9 +14,7 @@ from tests.tokens import bearer
 REASON = {"justification": "the bug is fixed"}
 EVIDENCE = {**REASON, "evidence": "ticket 7"}
 INSERT_DEAD_LETTERS = """
-    INSERT INTO dockyard.deferred_messages
-           (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
-    SELECT 'some-group', 'trips:trips:0', 1, 'e' || number, 'Test', '', 'o' || number, '', '', '', '?', true
+    INSERT INTO dockyard.jobs (kind, key, error, parked) SELECT 'event:some-group', 'o' || number, '?', true
       FROM generate_series(1, 10) AS number
 """
 

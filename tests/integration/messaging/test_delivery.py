@@ -221,10 +221,10 @@ async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(har
 async def test_a_batch_that_cannot_be_applied_or_deferred_is_read_again(harness: MessagingHarness) -> None:
     await harness.send(*numbered_events(2))
     await harness.publish()
-    await harness.rows("ALTER TABLE dockyard.deferred_messages RENAME TO hidden")
+    await harness.rows("ALTER TABLE dockyard.jobs RENAME TO hidden")
     with pytest.raises(UndefinedTableError):
         await harness.consumers[HOTELS_GROUP].step(0.01)
-    await harness.rows("ALTER TABLE dockyard.hidden RENAME TO deferred_messages")
+    await harness.rows("ALTER TABLE dockyard.hidden RENAME TO jobs")
     await harness.send(*numbered_events(2, after=2))
     await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(4))

@@ -1,10 +1,8 @@
 """Tests of `Service.subscribe_external`, in a service that subscribes to its own topic."""
 
 import asyncio
-import math
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -16,8 +14,8 @@ from redis.asyncio import Redis
 
 from dockyard import Personal, Service, ServiceSettings, Topic, Transaction, UnavailableError
 from dockyard.erasure.eraser import Eraser
-from dockyard.messaging import Delivery, external_subscriber
-from dockyard.messaging.delivery_queue import DeliveryQueue, FailedDelivery, park_abandoned
+from dockyard.jobs import queue
+from dockyard.messaging import Delivery
 from dockyard.runtime.lag_registry import reported_lags
 from dockyard.telemetry.tracing import UNTRACED, current_traceparent, parse_trace_id, restore_context, use_context
 from dockyard_cli.check.compatibility import find_changes
@@ -25,6 +23,7 @@ from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.conftest import ServiceFactory
+from tests.jobs import END_DELAYS
 from tests.running_service import RunningService, rows, run_service
 from tests.waiting import until
 
@@ -83,10 +82,9 @@ class System:
 
 @pytest_asyncio.fixture
 async def system(new_service: ServiceFactory, monkeypatch: pytest.MonkeyPatch) -> System:
-    for name in ("OUTAGE_PAUSE_SECONDS", "RETRY_DELAY_SECONDS"):
-        monkeypatch.setattr(external_subscriber, name, 0.001)
-    for name in ("POLL_INTERVAL_SECONDS", "EMPTY_POLL_INTERVAL_SECONDS"):
-        monkeypatch.setattr(external_subscriber, name, 0.05)
+    for name in ("OUTAGE_PAUSE_SECONDS", "POLL_INTERVAL_SECONDS"):
+        monkeypatch.setattr(queue, name, 0.05)
+    monkeypatch.setattr("dockyard.db.backlog_monitor.POLL_INTERVAL_SECONDS", 0.05)
     monkeypatch.setattr("dockyard.messaging.relay.RECONCILE_INTERVAL_SECONDS", 0.1)
     return System((await new_service("notes"))[1])
 
@@ -115,7 +113,7 @@ async def test_two_replicas_deliver_each_key_once_and_in_order(system: System) -
         await publish(one, **{f"k{index}": [0, 1, 2, 3, 4] for index in range(20)})
         await system.wait_for(**{f"k{index}": [0, 1, 2, 4] for index in range(20)})
         # A delivery's row is deleted after its function has returned.
-        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages HAVING count(*) = 0"))
+        await until(lambda: system.rows("SELECT FROM dockyard.jobs HAVING count(*) = 0"))
     assert not any(overlaps)
 
 
@@ -134,7 +132,7 @@ async def test_calls_are_bounded_hold_no_connection_and_continue_the_trace(syste
             await publish(running, a=[1], b=[1], c=[1], d=[1])
         await system.wait_for(a=[1], b=[1], c=[1])
         await publish(running, a=[2])
-        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages HAVING count(*) = 5"))
+        await until(lambda: system.rows("SELECT FROM dockyard.jobs HAVING count(*) = 5"))
         await system.wait_for(a=[1], b=[1], c=[1])
         release.set()
         await system.wait_for(a=[1, 2], b=[1], c=[1], d=[1])
@@ -195,12 +193,12 @@ async def test_an_erasure_during_an_outage_clears_queued_events_and_dead_letters
         async with service.transaction() as tx:
             for number, key in enumerate(["ada", "ada", "grace"]):
                 tx.publish(topic, Moved(number, f"the street of {key}"), key=key)
-        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE parked"))
+        await until(lambda: system.rows("SELECT FROM dockyard.jobs WHERE parked"))
         await until(lambda: system.rows("SELECT FROM dockyard.outbox HAVING count(*) = 0"))
         await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
-        assert "street of ada" not in str(await system.rows("TABLE dockyard.deferred_messages"))
+        assert "street of ada" not in str(await system.rows("TABLE dockyard.jobs"))
         system.errors.clear()
-        await system.rows("UPDATE dockyard.deferred_messages SET parked = false")
+        await system.rows("UPDATE dockyard.jobs SET parked = false")
         await until(has_arrived)
     assert sorted(received, key=lambda item: item[0]) == [
         ("ada", Moved(0, None)),
@@ -226,9 +224,6 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
     system: System, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dockyard.messaging.relay.UNREAD_EVENTS_MAX", 8)
-    monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
-    monkeypatch.setattr(external_subscriber, "RECOVERY_SECONDS", 0)
-    monkeypatch.setattr(external_subscriber, "BACKOFF_SECONDS_MAX", 0.01)
     unavailable = httpx.HTTPStatusError(
         "a secret URL", request=httpx.Request("POST", "/"), response=httpx.Response(502)
     )
@@ -257,11 +252,11 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
     async with system.run(service) as running:
         await publish(running, a=[1, 2, 3], b=[1], c=[1], hangs=[1])
         await system.wait_for_attempts(3, "a", "b", "c", "hangs")
-        assert await system.rows("SELECT DISTINCT parked, failures FROM dockyard.deferred_messages") == [(False, 0)]
+        assert await system.rows("SELECT DISTINCT parked, failures FROM dockyard.jobs") == [(False, 0)]
         await until(lambda: system.rows("SELECT FROM dockyard.outbox HAVING count(*) = 0"))
         await until(shows_lag)
         assert len(handled) == 6
-        assert await system.rows("SELECT FROM dockyard.deferred_messages WHERE error LIKE '%secret%'") == []
+        assert await system.rows("SELECT FROM dockyard.jobs WHERE error LIKE '%secret%'") == []
         system.errors.clear()
         await system.wait_for(a=[1, 2, 3], b=[1], c=[1], hangs=[1])
 
@@ -276,7 +271,7 @@ async def test_a_poison_event_blocks_only_its_key_and_keeps_its_id_when_retried(
 
     async with system.run(service) as running:
         await publish(running, a=[1, 2], b=[1, 2, 3])
-        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE parked"))
+        await until(lambda: system.rows("SELECT FROM dockyard.jobs WHERE parked"))
         await system.wait_for(b=[1, 2, 3])
         (letter,) = (await running.admin_http.get("/v1/messages?state=dead-lettered")).json()["messages"]
         assert (letter["consumer_group"], letter["error"]) == (GROUP, "ValueError: poison")
@@ -287,25 +282,6 @@ async def test_a_poison_event_blocks_only_its_key_and_keeps_its_id_when_retried(
         retried.raise_for_status()
         await system.wait_for(a=[1, 2], b=[1, 2, 3])
     assert [item.id for item in system.attempts if item.key == "a"][:-1] == [letter["event_id"]] * 6
-
-
-async def test_a_key_that_is_down_for_a_day_while_others_work_becomes_a_dead_letter(
-    system: System, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    system.errors["a"] = UnavailableError("down")
-    async with system.run(system.declare()) as running:
-        await publish(running, a=[1], b=[1])
-        await system.wait_for_attempts(3, "a")
-        await system.wait_for(b=[1])
-        # Neither a long outage that has just ended nor a short one of this key is enough.
-        for key_outage_seconds, recovery_seconds in [(0, 3600), (3600, 0)]:
-            monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", key_outage_seconds)
-            monkeypatch.setattr(external_subscriber, "RECOVERY_SECONDS", recovery_seconds)
-            await system.wait_for_attempts(len(system.attempts) + 1, "a")
-            assert await system.rows("SELECT max(failures) FROM dockyard.deferred_messages") == [(0,)]
-        monkeypatch.setattr(external_subscriber, "KEY_OUTAGE_SECONDS_MAX", 0)
-        await system.rows("UPDATE dockyard.deferred_messages SET failures = 4")
-        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE parked"))
 
 
 async def test_an_event_of_a_newer_release_waits_for_it(system: System) -> None:
@@ -320,18 +296,13 @@ async def test_an_event_of_a_newer_release_waits_for_it(system: System) -> None:
     publisher.publishes(NOTES)
     async with system.run(publisher) as running, system.run(old):
         await publish(running, a=[1])
-        await until(
-            lambda: system.rows("SELECT FROM dockyard.deferred_messages WHERE failing_since < now() AND failures = 0")
-        )
-    await system.rows("UPDATE dockyard.deferred_messages SET leased_until = NULL")
+        await until(lambda: system.rows("SELECT FROM dockyard.jobs WHERE failing_since < now() AND failures = 0"))
+    await system.rows(END_DELAYS)
     async with system.run(system.declare()):
         await system.wait_for(a=[1])
 
 
-@asynccontextmanager
-async def stopped_in_a_call(system: System) -> AsyncIterator[RunningService]:
-    """Stop the service while it delivers the first of a key's two events, and run one without background tasks."""
-
+async def test_a_delivery_that_was_interrupted_is_repeated_before_its_successor(system: System) -> None:
     async def hang(delivery: Delivery, event: Noted) -> None:
         await system.deliver(delivery, event)
         await asyncio.Event().wait()
@@ -339,42 +310,11 @@ async def stopped_in_a_call(system: System) -> AsyncIterator[RunningService]:
     async with system.run(system.declare(hang, timeout_seconds=600)) as running:
         await publish(running, a=[1, 2])
         await system.wait_for(a=[1])
-    async with run_service(Service("notes"), system.settings.database_url) as idle:
-        yield idle
-
-
-async def test_a_new_lease_fences_the_former_owner(system: System) -> None:
-    async with stopped_in_a_call(system) as idle:
-        queue = DeliveryQueue(idle.context.database, GROUP)
-        assert (await queue.scan("", 10)).due_ids == []
-        await system.rows("UPDATE dockyard.deferred_messages SET leased_until = now() WHERE leased_until IS NOT NULL")
-        due_ids = (await queue.scan("", 10)).due_ids
-        (former,) = await queue.lease(due_ids, 0)
-        assert len(await queue.lease(due_ids, 600)) == 1
-        assert await queue.lease(due_ids, 600) == []
-        await queue.delete([former])
-        await queue.record_failures([FailedDelivery(former, "late", counts=True, delay_seconds=0)])
-        scan = await queue.scan("", 10)
-        assert (scan.due_ids, scan.wait_seconds < math.inf) == ([], True)
-    await system.rows("UPDATE dockyard.deferred_messages SET leased_until = NULL")
+    assert await system.rows("SELECT due_at > now() + '9 minutes' FROM dockyard.jobs ORDER BY id") == [(True,), (None,)]
+    await system.rows(END_DELAYS)
     async with system.run(system.declare()):
         await system.wait_for(a=[1, 1, 2])
     assert system.attempts[0].id == system.attempts[1].id != system.attempts[2].id
-
-
-async def test_the_messages_of_a_removed_subscriber_become_dead_letters_after_the_rollout(
-    system: System, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async with stopped_in_a_call(system) as idle:
-        database = idle.context.database
-        await system.rows("UPDATE dockyard.deferred_messages SET deferred_at = now() - interval '1 hour'")
-        assert await park_abandoned(database, []) == 0  # A replica of another release has a lease.
-        await system.rows("UPDATE dockyard.deferred_messages SET leased_until = deferred_at")
-        assert await park_abandoned(database, [GROUP]) == 0
-        assert await system.rows("SELECT parked FROM dockyard.deferred_messages") == [(False,), (False,)]
-    monkeypatch.setattr(external_subscriber, "ABANDONED_CHECK_INTERVAL_SECONDS", 0.01)
-    async with system.run(Service("notes")):
-        await until(lambda: system.rows("SELECT FROM dockyard.deferred_messages HAVING bool_and(parked)"))
 
 
 def test_a_renamed_subscriber_is_an_incompatible_change() -> None:

@@ -4,6 +4,7 @@ import pytest
 from redis.asyncio import Redis
 
 from dockyard.errors import UnavailableError
+from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.telemetry import names
 from dockyard.telemetry.metrics import REGISTRY
@@ -44,9 +45,8 @@ async def test_deferred_messages_and_dead_letters_are_reported(harness: Messagin
     harness.poison = {"e01"}
     await harness.send(*numbered_events(3))
     await harness.deliver(HOTELS_GROUP)
-    await harness.rows(BACKDATE_SQL.format("deferred_messages", "deferred_at"))
-    harness.consumers[HOTELS_GROUP].redelivery.wake()
-    await harness.consumers[HOTELS_GROUP].redelivery.run_once()
+    await harness.rows(BACKDATE_SQL.format("jobs", "scheduled_at"))
+    await harness.context.get(JobQueue).create_backlog_monitor().poll()
     component = f"deferred messages of {HOTELS_GROUP}"
     assert REGISTRY.get_sample_value(names.METRIC_PARKED_ITEMS, {"component": component}) == 1
     assert lag_seconds(component) >= HOUR

@@ -96,7 +96,7 @@ async def test_event_of_a_newer_release_waits_for_it(
     unrelated = ("b", StringValue(value="three"))
 
     async def is_left() -> bool:
-        return "leaves a message to a replica of another release" in caplog.text
+        return "job failed" in caplog.text
 
     async with system.trips.running(system.trips_settings):
         async with old_hotels.running(system.hotels_settings):
@@ -141,9 +141,7 @@ async def test_an_event_that_breaks_the_filter_becomes_a_dead_letter(system: Sys
     async with system.running():
         await system.publish(("a", TripConfirmed(number=0)), ("b", TripConfirmed(number=1)))
         await system.wait_for(1)
-        await until(
-            lambda: query(system.hotels, "SELECT 1 FROM dockyard.deferred_messages WHERE parked AND subject = 'a'")
-        )
+        await until(lambda: query(system.hotels, "SELECT 1 FROM dockyard.jobs WHERE parked AND key = 'a'"))
     assert system.committed == [("b", TripConfirmed(number=1))]
 
 
@@ -275,4 +273,4 @@ async def test_handler_error_that_postgres_cannot_store_does_not_block_other_eve
     async with system.running():
         await system.publish(*((key, TripConfirmed(number=1)) for key in (*errors, "healthy")))
         await system.wait_for(1)
-        await until(lambda: query(system.hotels, "SELECT 1 FROM dockyard.deferred_messages HAVING count(*) = 2"))
+        await until(lambda: query(system.hotels, "SELECT 1 FROM dockyard.jobs HAVING count(*) = 2"))

@@ -7,11 +7,11 @@ import pytest
 from sqlalchemy import text
 
 from dockyard.db.connection import Connection
-from dockyard.errors import ROLLOUT_WAIT_SECONDS, UnavailableError, UnknownContractError
+from dockyard.errors import UnavailableError
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.redelivery import FAILURES_MAX
 from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
 from tests.integration.messaging.test_ordering import writer_connection
+from tests.jobs import run_jobs
 
 TOUCH = text("UPDATE subjects SET touched = 1 WHERE subject = :subject")
 
@@ -31,29 +31,16 @@ async def test_a_poison_message_is_dead_lettered_and_blocks_only_its_subject(
     assert await harness.effects_on("trip_1") + [poisoned, *await harness.deferred_ids(dead_lettered=False)] == expected
 
 
-async def test_a_message_that_no_release_knows_becomes_a_dead_letter_after_the_wait(harness: MessagingHarness) -> None:
-    async def refuse(connection: Connection, delivery: DeliveredEvent) -> None:
-        raise UnknownContractError("this release has no such event type")
-
-    harness.before_apply = refuse
-    await harness.send(("e1", "trip_1"))
-    await harness.deliver(HOTELS_GROUP)
-    assert await harness.deferred_ids(dead_lettered=False) == ["e1"]
-    harness.clock.advance(ROLLOUT_WAIT_SECONDS - 30)
-    await harness.deliver(HOTELS_GROUP)
-    assert await harness.deferred_ids(dead_lettered=True) == ["e1"]
-
-
 async def test_deferred_messages_of_a_subject_are_applied_in_order(harness: MessagingHarness) -> None:
     harness.poison = {"e01"}
     await harness.send(*numbered_events(3))
     await harness.deliver(HOTELS_GROUP)
     harness.poison = set()
-    await harness.rows("UPDATE dockyard.deferred_messages SET parked = false")
+    await harness.rows("UPDATE dockyard.jobs SET parked = false")
     await harness.send(*numbered_events(2, after=3))
     await harness.deliver(HOTELS_GROUP)
     assert await harness.effects() == ids(numbered_events(5))
-    assert await harness.rows("SELECT FROM dockyard.deferred_messages") == []
+    assert await harness.rows("SELECT FROM dockyard.jobs") == []
 
 
 async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: MessagingHarness) -> None:
@@ -72,9 +59,8 @@ async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: M
         await harness.publish()
         consumer = harness.consumers[HOTELS_GROUP]
         await run_until_idle(partial(consumer.step, 0.01))
-        for _ in range(FAILURES_MAX + 1):  # More failures than would dead-letter a poison message.
-            await consumer.redelivery.step()
-            harness.clock.advance(10)
+        await run_jobs(harness.context)
+        assert await harness.rows("SELECT FROM dockyard.jobs WHERE failures > 0") == []
         assert await harness.effects() == ["e2"]
         assert await harness.deferred_ids(dead_lettered=False) == ["e1", "e3"]
         await prepared.execute("COMMIT PREPARED 'in-doubt'")
@@ -82,7 +68,7 @@ async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: M
     assert await harness.effects() == ["e2", "e1", "e3"]
 
 
-async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: MessagingHarness) -> None:
+async def test_only_one_replica_of_a_group_waits_for_a_locked_row_with_a_batch(harness: MessagingHarness) -> None:
     await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
     await harness.rows("INSERT INTO subjects VALUES ('trip_1')")
     attempts = []
@@ -98,16 +84,16 @@ async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: Messa
     async with writer_connection(harness) as lock_holder:
         await lock_holder.execute("BEGIN")
         await lock_holder.execute("UPDATE subjects SET touched = 2")
-        await harness.send(("e1", "trip_1"))
+        await harness.send(("e1", "trip_1"), ("e2", "trip_1"))
         await harness.publish()
         async with asyncio.TaskGroup() as group:
             for consumer in consumers:
                 group.create_task(run_until_idle(partial(consumer.step, 0.01)))
         assert attempts == ["e1"]
-        assert await harness.deferred_ids(dead_lettered=False) == ["e1"]
+        assert await harness.deferred_ids(dead_lettered=False) == ["e1", "e2"]
         await lock_holder.execute("ROLLBACK")
     await harness.deliver(HOTELS_GROUP)
-    assert await harness.effects() == ["e1"]
+    assert await harness.effects() == ["e1", "e2"]
 
 
 async def test_transient_failures_never_dead_letter_a_message(harness: MessagingHarness) -> None:
@@ -143,6 +129,6 @@ async def test_deferred_messages_are_retried_in_one_transaction(harness: Messagi
     consumer = harness.consumers[HOTELS_GROUP]
     await run_until_idle(partial(consumer.step, 0.01))
     assert sorted(await harness.deferred_ids(dead_lettered=False)) == ids(events)
-    await consumer.redelivery.step()
+    await run_jobs(harness.context)
     assert sorted(await harness.effects()) == ids(events)
     assert len(set(transactions[1:])) == 1

@@ -125,7 +125,7 @@ async def test_a_service_has_the_same_rights_after_a_failover(
     await redis_users.grant_access(home, "trips", service)
     url = redis_users.get_user(persistent, "trips").log_in(group.url)
 
-    harness = MessagingHarness(await make_database("sentinel", seed_sql=[EFFECTS_DDL]), group.url)
+    harness = await MessagingHarness.open(await make_database("sentinel", seed_sql=[EFFECTS_DDL]), group.url)
     async with open_redis(url) as client:
         relay = harness.new_relay(broker=RedisStreamsBroker(client, NAMESPACE))
 

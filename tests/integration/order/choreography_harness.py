@@ -2,7 +2,7 @@
 
 from contextlib import AbstractAsyncContextManager
 
-from dockyard.timers.runner import TimerRunner
+from dockyard.jobs.queue import JobQueue
 from shop.events.v1 import events_pb2
 from shop.topics import CHECKOUTS
 from tests.event_delivery import KeyedEvent, deliver, delivering, read_outbox
@@ -10,7 +10,7 @@ from tests.integration.order.harness import OrderHarness
 
 EXPIRE_DEADLINES = """
     WITH expired AS (UPDATE dockyard.tracked_choreographies SET deadline_at = now() WHERE transaction_id = ANY($1))
-    UPDATE dockyard.durable_timers SET due_at = now() WHERE key = ANY($1)
+    UPDATE dockyard.jobs SET due_at = now() WHERE key = ANY($1)
 """
 
 
@@ -46,7 +46,7 @@ async def expire_deadlines(orders: OrderHarness, *order_ids: str) -> None:
 
 async def handle_stalled(orders: OrderHarness) -> int:
     """Fire the timers of the overdue checkouts, and return their number."""
-    return await orders.service.context.get(TimerRunner).fire_due()
+    return await orders.service.context.get(JobQueue).run_due()
 
 
 async def checkout_state(orders: OrderHarness, order_id: str) -> str:

@@ -35,6 +35,7 @@ from tests.event_delivery import deliver, read_outbox
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate, create_service
 from tests.integration.participant.test_retention import EndedExcept, age
 from tests.integration.participant.visas import APPLY, TRIPS, Application, TripCancelled, Visa
+from tests.jobs import pass_time
 from tests.participant_commands import make_command, send_batch, summarise
 from tests.running_service import RunningService, describe, run_service, together
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -84,10 +85,7 @@ class Replica:
 
     async def advance(self, duration: timedelta) -> None:
         await self.running.rows(ADVANCE, duration)
-        await self.running.rows(
-            "UPDATE dockyard.coordinator_wakes SET due_at = due_at - $1::interval, expires_at = expires_at - $1",
-            duration,
-        )
+        await pass_time(self.running.url, duration)
 
     async def count_calls_after(self, duration: timedelta) -> int:
         """Let time pass, run the background work, and return the number of calls that it has made."""
@@ -107,7 +105,7 @@ class Replica:
 
     async def leftovers(self) -> list[str]:
         rows = await self.running.rows(
-            "SELECT operation FROM dockyard.external_calls UNION ALL SELECT 'wake' FROM dockyard.coordinator_wakes"
+            "SELECT operation FROM dockyard.external_calls UNION ALL SELECT 'wake' FROM dockyard.jobs"
             " UNION ALL SELECT 'event' FROM dockyard.deferred_events ORDER BY 1"
         )
         return [kind for (kind,) in rows]

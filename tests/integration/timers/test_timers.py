@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 from opentelemetry import trace
 
-from dockyard import InvalidRequestError, RejectedError, Service
+from dockyard import InvalidRequestError, RejectedError
 from dockyard.audit.builtin_invariants import operator_warnings, timers_fire
 from dockyard.audit.databases import open_databases
 from dockyard.audit.findings import AuditWarning, InFlight, Violation
-from dockyard.messaging.redelivery import FAILURES_MAX
-from dockyard.timers.runner import RUNNING_MAX, TIMER_BACKLOG, TimerRunner
+from dockyard.jobs.queue import FAILURES_MAX, JOBS_BACKLOG, JobQueue
 from examples.how_to import timers as library
 from tests.conftest import DatabaseFactory
 from tests.integration.timers import reminders
 from tests.integration.timers.reminders import SEED_SQL, Reminder, Replica
+from tests.jobs import pass_time, run_jobs
 from tests.running_service import RunningService, rows, run_service
 from tests.tracing import recording
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -45,9 +45,7 @@ async def running(replica: Replica, url: str) -> AsyncIterator[RunningService]:
 
 
 async def fire(running: RunningService) -> int:
-    """End all claims and backoffs, and make one attempt at each due timer."""
-    await running.rows("UPDATE dockyard.durable_timers SET retry_at = NULL")
-    return await running.context.get(TimerRunner).fire_due()
+    return await run_jobs(running.context)
 
 
 async def sent(url: str) -> list[tuple[str, str]]:
@@ -65,7 +63,9 @@ async def audit(url: str) -> list[type]:
 
 
 async def backlog(running: RunningService) -> tuple[bool, int, int]:
-    ((_, lag_seconds, due, parked),) = await running.rows(TIMER_BACKLOG.text)
+    values = {"kinds": ["timer:remind", "timer:hurry", "timer:other"], "components": ["timers"] * 3}
+    backlogs = await running.context.database.execute_write(JOBS_BACKLOG, values)
+    ((_, lag_seconds, due, parked),) = [row for row in backlogs if row[0] == "timers"]
     return lag_seconds > 0, due, parked
 
 
@@ -83,7 +83,7 @@ async def test_the_last_change_of_a_key_counts(replica: Replica, running: Runnin
     assert (await audit(running.url), await backlog(running)) == ([InFlight] * 2, (True, 2, 0))
     assert await fire(running) == 2
     assert await sent(running.url) == [("replaced", "other command"), ("replaced", "second")]
-    assert await running.rows("SELECT key FROM dockyard.durable_timers") == [("postponed",)]
+    assert await running.rows("SELECT key FROM dockyard.jobs") == [("postponed",)]
     assert (await audit(running.url), await backlog(running)) == ([], (False, 0, 0))
 
 
@@ -94,7 +94,7 @@ async def test_a_rejection_discards_writes_and_successors_and_ends_the_timer(
         await replica.remind(Reminder("rejected", repeats=1), key="request")
     await replica.schedule("a", "rejected", repeats=1)
     assert await fire(running) == 1
-    assert await sent(running.url) == await running.rows("TABLE dockyard.durable_timers") == []
+    assert await sent(running.url) == await running.rows("TABLE dockyard.jobs") == []
 
 
 async def test_a_mistake_is_refused_where_it_is_made(replica: Replica, running: RunningService) -> None:
@@ -121,7 +121,7 @@ async def test_two_replicas_fire_each_timer_and_its_successors_once(url: str) ->
         run_service(second.service, url, background_tasks=True),
     ):
         await asyncio.gather(*((first, second)[n % 2].schedule(f"{n:02}", repeats=2) for n in range(30)))
-        await until_true(url, "NOT EXISTS (TABLE dockyard.durable_timers)")
+        await until_true(url, "NOT EXISTS (TABLE dockyard.jobs)")
     assert await sent(url) == [(f"{n:02}", "") for n in range(30) for _ in range(3)]
 
 
@@ -131,7 +131,7 @@ async def test_a_handler_that_outlasts_its_claim_does_not_run_twice(replica: Rep
     async with asyncio.TaskGroup() as group, run_service(second.service, running.url) as other:
         group.create_task(fire(running))
         await replica.entered.wait()
-        assert await fire(other) == 1
+        assert await fire(other) == 0
         replica.released.set()
     assert (second.calls, await sent(running.url)) == ({}, [("a", "gated")])
 
@@ -152,7 +152,7 @@ async def test_a_crash_neither_loses_nor_doubles_a_timer(
 
     async def has_fired_all() -> bool:
         await fire(running)
-        return not await running.rows("TABLE dockyard.durable_timers")
+        return not await running.rows("TABLE dockyard.jobs")
 
     await until(has_fired_all)
     assert await sent(running.url) == [("a", "")] * 2
@@ -169,7 +169,7 @@ async def test_a_change_that_commits_first_rolls_the_running_handler_back(
         await (replica.schedule("a", days=1) if is_replaced else replica.cancel("a"))
         replica.released.set()
     assert await sent(running.url) == []
-    assert await running.rows("SELECT due_at > now(), error FROM dockyard.durable_timers") == [(True, "")] * is_replaced
+    assert await running.rows("SELECT due_at > now(), error FROM dockyard.jobs") == [(True, "")] * is_replaced
 
 
 async def test_a_cancellation_that_loses_deletes_the_successor(replica: Replica, running: RunningService) -> None:
@@ -183,13 +183,13 @@ async def test_a_cancellation_that_loses_deletes_the_successor(replica: Replica,
     )
     await replica.schedule("a", repeats=1)
     waiters = "(SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')"
-    runner = running.context.get(TimerRunner)
+    jobs = running.context.get(JobQueue)
     async with asyncio.TaskGroup() as group, running.locking("SELECT pg_advisory_xact_lock(1)"):
-        group.create_task(runner._fire(*await runner._claim()))
+        group.create_task(jobs._attempt(*await jobs._claim(jobs._kinds)))
         await until_true(running.url, f"{waiters} = 1")
         group.create_task(replica.cancel("a"))
         await until_true(running.url, f"{waiters} = 2")
-    assert (await sent(running.url), await running.rows("TABLE dockyard.durable_timers")) == ([("a", "")], [])
+    assert (await sent(running.url), await running.rows("TABLE dockyard.jobs")) == ([("a", "")], [])
 
 
 async def test_hanging_and_failing_handlers_delay_no_other_timer(replica: Replica, url: str) -> None:
@@ -200,7 +200,7 @@ async def test_hanging_and_failing_handlers_delay_no_other_timer(replica: Replic
         await replica.schedule("failing", "broken")
         await replica.schedule("same command")
         await until_true(url, "(SELECT count(*) FROM sent) = 1")
-        for number in range(3 * RUNNING_MAX):
+        for number in range(20):
             await replica.schedule(f"hanging {number}", "gated")
         async with replica.service.transaction() as tx:
             tx.schedule(replica.other, Reminder(), after=timedelta(milliseconds=50), key="other command")
@@ -226,54 +226,14 @@ async def test_a_failing_timer_becomes_a_dead_letter(
     assert (response.json()["consumer_group"], response.json()["subject"]) == ("timers", "a")
     await fire(running)
     assert await sent(running.url) == [("a", note)] * (action == "retry")
-    assert await running.rows("TABLE dockyard.durable_timers") == []
+    assert await running.rows("TABLE dockyard.jobs") == []
 
 
-async def test_the_retry_delay_doubles_with_each_failure(replica: Replica, running: RunningService) -> None:
-    await replica.schedule("a", "broken")
-    await running.rows("UPDATE dockyard.durable_timers SET failures = 3")
-    await fire(running)
-    assert await running.rows("SELECT failures, retry_at - due_at >= interval '8 s' FROM dockyard.durable_timers") == [
-        (4, True)
-    ]
-
-
-async def test_retries_slow_down_during_a_long_outage(replica: Replica, running: RunningService) -> None:
-    await replica.schedule("a", "unavailable")
-    await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - interval '1 hour'")
-    await fire(running)
-    assert await running.rows("SELECT failures, retry_at - due_at >= '1 hour 30 s' FROM dockyard.durable_timers") == [
-        (0, True)
-    ]
-
-
-async def test_an_outage_or_a_rollout_makes_no_dead_letter(replica: Replica, running: RunningService) -> None:
+async def test_the_audit_reports_a_timer_that_is_long_overdue(replica: Replica, running: RunningService) -> None:
     await replica.schedule("outage", "unavailable")
-    await replica.schedule("newer")
-    await running.rows("""UPDATE dockyard.durable_timers SET data = '{"note": 1}' WHERE key = 'newer'""")
-    for _ in range(FAILURES_MAX):
-        await fire(running)
-    assert await running.rows("SELECT failures, parked FROM dockyard.durable_timers") == [(0, False)] * 2
-    await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - interval '1 hour'")
-    assert await audit(running.url) == [Violation] * 2
-    for _ in range(FAILURES_MAX):
-        await fire(running)
-    assert await running.rows("SELECT key FROM dockyard.durable_timers WHERE parked") == [("newer",)]
-
-
-async def test_a_release_without_the_command_leaves_its_timers_for_the_rollout(
-    replica: Replica, running: RunningService, caplog: pytest.LogCaptureFixture
-) -> None:
-    await replica.schedule("recent")
-    await replica.schedule("old")
-    await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - interval '1 hour' WHERE key = 'old'")
-    release: Service = Service("reminders")
-    release.command(name="other")(replica.send)
-    async with run_service(release, running.url, background_tasks=True):
-        await until_true(running.url, "EXISTS (SELECT FROM dockyard.durable_timers WHERE parked)")
-    assert "timers need a command that this release lacks" in caplog.text
-    assert await fire(running) == 1
-    assert await sent(running.url) == [("recent", "")]
+    await fire(running)
+    await pass_time(running.url, timedelta(hours=1))
+    assert await audit(running.url) == [Violation]
 
 
 async def test_a_timer_of_a_prepared_transaction_waits_for_the_commit(
@@ -285,7 +245,7 @@ async def test_a_timer_of_a_prepared_transaction_waits_for_the_commit(
         tx.schedule(replica.remind, Reminder("new"), after=NOW, key="replaced")
         tx.connection.prepare_as(gid)
     try:
-        assert await running.context.get(TimerRunner).fire_due() == 0
+        assert await fire(running) == 0
     finally:
         await running.rows(f"COMMIT PREPARED '{gid}'")
     await fire(running)
@@ -317,8 +277,8 @@ async def test_the_guide_reminds_until_the_book_is_back(url: str) -> None:
         await library.lend(loan)
         for weeks in (4, 1):
             assert await fire(running) == 0
-            await running.rows("UPDATE dockyard.durable_timers SET due_at = due_at - make_interval(weeks => $1)", weeks)
+            await pass_time(url, timedelta(weeks=weeks))
             assert await fire(running) == 1
         await library.return_book(loan)
         assert await running.rows("SELECT subject FROM dockyard.outbox") == [("emma",)] * 2
-        assert await running.rows("TABLE dockyard.durable_timers") == []
+        assert await running.rows("TABLE dockyard.jobs") == []

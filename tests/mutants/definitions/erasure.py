@@ -36,8 +36,8 @@ MUTANTS = (
     Mutant(
         "a timer that is firing commits the data that an erasure has removed from it",
         "libs/dockyard/erasure/work_tables.py",
-        "CASE WHEN parked THEN timer_id",
-        "CASE WHEN true THEN timer_id",
+        "attempt = attempt + 1, ",
+        "",
         (f"{TESTS}::test_a_timer_that_is_firing_cannot_store_the_data_afterwards",),
     ),
     Mutant(

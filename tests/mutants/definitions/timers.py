@@ -7,15 +7,15 @@ TIMERS = "tests/integration/timers/test_timers.py"
 MUTANTS = (
     Mutant(
         "a timer that was cancelled while its handler ran takes effect",
-        "libs/dockyard/timers/scheduler.py",
-        "            raise TimerSupersededError",
-        "            pass",
+        "libs/dockyard/jobs/table.py",
+        "if finished and len(",
+        "if False and len(",
         (f"{TIMERS}::test_a_change_that_commits_first_rolls_the_running_handler_back",),
     ),
     Mutant(
         "a second replica runs a handler that has outlasted its claim",
-        "libs/dockyard/timers/runner.py",
-        "pg_try_advisory_xact_lock((17495::bigint << 48) + timer_id)",
+        "libs/dockyard/jobs/queue.py",
+        "pg_try_advisory_xact_lock({RUNNING_LOCK_SQL})",
         "true",
         (f"{TIMERS}::test_a_handler_that_outlasts_its_claim_does_not_run_twice",),
     ),

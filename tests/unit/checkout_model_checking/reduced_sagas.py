@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import compile_saga
-from dockyard.saga.definition import RemoteActivity, RetryPolicy, SagaPlan, Step, StepKind
+from dockyard.saga.definition import RemoteActivity, SagaPlan, Step, StepKind
 from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.checkout_model_checking.network_model import PARTICIPANTS
 

@@ -12,12 +12,13 @@ from typing import Any
 import pytest
 
 from dockyard import ConflictError, Saga
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga import OperatorRequest
 from dockyard.saga.admin import rules
 from dockyard.saga.admin.types import OperatorActionType
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import Decision, RetryPolicy, Step, StepKind
+from dockyard.saga.definition import Decision, Step, StepKind
 from dockyard.saga.log import SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from dockyard import Action
-from dockyard.saga.definition import NOTHING_TO_UNDO, TIMEOUT_SECONDS, RemoteActivity, RetryPolicy, Step, StepKind
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.saga.definition import NOTHING_TO_UNDO, TIMEOUT_SECONDS, RemoteActivity, Step, StepKind
 
 
 @dataclass

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.definition import (
     ATTEMPTS_MAX,
     InvalidSagaDefinitionError,
-    RetryPolicy,
     SagaPlan,
     Step,
 )

@@ -14,8 +14,9 @@ from dockyard.cluster.membership import ClusterMembership
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
 from dockyard.execution.executor import QUEUE_TIMEOUT
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import Saga, compile_saga
-from dockyard.saga.definition import Activity, RetryPolicy, SagaPlan, Step
+from dockyard.saga.definition import Activity, SagaPlan, Step
 from dockyard.saga.log import (
     ENDED,
     PARKED,

@@ -5,7 +5,8 @@ from typing import get_args
 
 import pytest
 
-from dockyard.saga.definition import NOTHING_TO_UNDO, RetryPolicy, SagaPlan, Step
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, Step
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     BaseLogEntry,

@@ -12,6 +12,7 @@ from dockyard.errors import PendingError, RejectedError, StartupError
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import from_outcome, to_result
 from dockyard.execution.signatures import check_handler
+from dockyard.jobs.queue import JobQueue
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand, Pending
 from dockyard.participant.audit_trail import ActionLabels
@@ -19,7 +20,7 @@ from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
 from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
-from dockyard.participant.external.pending import WakeSender, request_poll
+from dockyard.participant.external.pending import WAKE_KIND, declare_wakes, request_poll
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.recovery import CallRecovery
 from dockyard.participant.external.resolution import CallResolver
@@ -216,7 +217,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         context.get(_start_backlog_monitor)
         context.get(CallResolver).executors[self.action.name] = context.get(self._create_executor)
         context.add_task(context.get(self._create_recovery).run)
-        context.get(_start_wake_sender)
+        context.get(declare_wakes)
 
     @property
     def timeout_seconds(self) -> float:
@@ -249,7 +250,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         """
         context = self._get_context()
         await context.get(self._create_recovery).run_once()
-        await context.get(WakeSender).send_due()
+        await context.get(JobQueue).run_due(WAKE_KIND)
 
     def _has_phase(self, phase: str) -> bool:
         return phase in self._functions.by_kind
@@ -264,10 +265,6 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
 
     def _create_recovery(self, context: ServiceContext) -> CallRecovery:
         return CallRecovery(context, context.get(self._create_executor))
-
-
-def _start_wake_sender(context: ServiceContext) -> None:
-    context.add_task(context.get(WakeSender).run)
 
 
 def _start_backlog_monitor(context: ServiceContext) -> None:

@@ -147,11 +147,14 @@ _END_CALLS = """
            AND (barrier.operation = ended.operation OR barrier.operation = 'do' AND tell_until IS NOT NULL)
            AND barrier.transaction_id = ANY(:transaction_ids)
     ), told AS (
-        INSERT INTO dockyard.coordinator_wakes (coordinator, transaction_id, expires_at)
-        SELECT coordinator, transaction_id, tell_until FROM ended
+        INSERT INTO dockyard.jobs (kind, key, attributes)
+        SELECT 'wake:coordinator', concat_ws(' ', transaction_id, step, operation),
+               jsonb_build_object('coordinator', coordinator, 'seconds', extract(epoch FROM tell_until - now()))
+          FROM ended
          WHERE tell_until IS NOT NULL AND coordinator <> '' AND 0 = (
                SELECT count(*) FROM dockyard.deferred_events
                 WHERE (transaction_id, step) = (ended.transaction_id, ended.step))
+        ON CONFLICT DO NOTHING
     )
     SELECT transaction_id, step, operation, pending_since, pending_message FROM ended
 """

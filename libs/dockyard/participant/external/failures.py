@@ -32,7 +32,7 @@ _SECONDS_FAILING = "coalesce(extract(epoch FROM now() - failing_since)::float8, 
 RECORD_FAILURE = text(
     f"""
     UPDATE dockyard.external_calls
-       SET call_id = coalesce(call_id, nextval('dockyard.deferred_messages_message_id_seq')),
+       SET call_id = coalesce(call_id, nextval('dockyard.jobs_id_seq')),
            error = :error, failures = failures + 1, own_failures = own_failures + {_IS_OWN}::int,
            failing_since = coalesce(failing_since, now()), failed_at = now(),
            open_attempts = greatest(open_attempts - :ended_attempts, 0),

@@ -5,9 +5,6 @@ due, and increments a counter in the row. A call that began before the increment
 state, so its answer leaves the poll due.
 """
 
-import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from datetime import timedelta
 
 import msgspec
@@ -15,20 +12,19 @@ from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
-from dockyard.errors import WAIT_MAX, DockyardError, InDoubtError, PendingError, UnavailableError
+from dockyard.errors import WAIT_MAX, DockyardError, PendingError
+from dockyard.jobs.queue import FAILURES_MAX, JobKind, JobQueue
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.jobs.table import Job
 from dockyard.messaging.dead_letters import FORGET_CALL_FAILURES
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.functions import DeclaredFunctions, ManualActionRequiredError, NotRepeatableError
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.termination import PAGE_SIZE, CoordinatorDirectory
+from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.payloads import to_safe_text
-from dockyard.runtime.clock import wait_for_event
-from dockyard.telemetry.logs import get_logger
 
 # A pending answer's reference, and the keys and values of its details, together.
 DETAILS_LENGTH_MAX = 4096
-# The longest time between two looks at the database, which find the work that another replica has left.
-CHECK_INTERVAL_SECONDS_MAX = 1.0
 POLL_SECONDS_MIN = 0.1
 
 # By default, the delay before the next poll is half the time that the call has been pending, from 5 s to an hour. One
@@ -62,21 +58,9 @@ REFRESH = text(
      WHERE transaction_id = :transaction_id AND operation = 'do' AND action = :action AND :step IN ('', step)
     """
 )
-LEASE_DUE_WAKES = text(
-    """
-    WITH due AS MATERIALIZED (
-        SELECT id FROM dockyard.coordinator_wakes WHERE due_at <= now()
-         ORDER BY due_at LIMIT :limit FOR UPDATE SKIP LOCKED
-    )
-    UPDATE dockyard.coordinator_wakes SET due_at = now() + make_interval(secs => :seconds)
-     WHERE id IN (SELECT id FROM due)
-    RETURNING id, coordinator, transaction_id
-    """
-)
-# At a pending action's deadline the coordinator repeats its command without being asked.
-DELETE_WAKES = text("DELETE FROM dockyard.coordinator_wakes WHERE id = ANY(:ids) AND (:is_sent OR expires_at < now())")
-
-log = get_logger(__name__)
+WAKE_KIND = "wake:coordinator"
+# Above the timeout of a call to a coordinator.
+WAKE_LEASE_SECONDS = 10.0
 
 
 def check_pending(functions: DeclaredFunctions, call: UnfinishedCall, answer: PendingError) -> None:
@@ -131,52 +115,17 @@ async def request_poll(connection: Connection, action: str, transaction_id: str,
     await connection.execute(REFRESH, values)
 
 
-class CheckLoop:
-    """A background task that looks for due work in the database, periodically and when it is notified."""
+def declare_wakes(context: ServiceContext) -> None:
+    """Declare the jobs that tell a coordinator that a pending or failed call has its result."""
 
-    def __init__(self, context: ServiceContext) -> None:
-        self._context = context
-        self._notified = asyncio.Event()
-
-    def notify(self) -> None:
-        """Look for work now."""
-        self._notified.set()
-
-    async def _repeat(self, check: Callable[[], Awaitable[object]]) -> None:
-        interval_seconds = min(self._context.settings.recovery_interval_seconds, CHECK_INTERVAL_SECONDS_MAX)
-        while True:
-            self._notified.clear()
-            # An outage is not logged here: the components that need the database already report it.
-            with suppress(UnavailableError, InDoubtError):
-                await check()
-            await wait_for_event(self._notified, interval_seconds)
-
-
-class WakeSender(CheckLoop):
-    """The task that tells coordinators which pending or failed calls have results, until they acknowledge it."""
-
-    async def run(self) -> None:
-        """Send until cancelled."""
-        await self._repeat(self.send_due)
-
-    async def send_due(self) -> None:
-        """Send one page of the notifications that are due."""
-        values = {"seconds": self._context.settings.recovery_interval_seconds, "limit": PAGE_SIZE}
-        rows = list(await self._context.database.execute_write(LEASE_DUE_WAKES, values))
-        by_coordinator: dict[str, dict[int, str]] = {}
-        for wake_id, coordinator, transaction_id in rows:
-            by_coordinator.setdefault(coordinator, {})[wake_id] = transaction_id
-        for coordinator, wakes in by_coordinator.items():
-            is_sent = await self._send(coordinator, list(wakes.values()))
-            await self._context.database.execute_write(DELETE_WAKES, {"ids": list(wakes), "is_sent": is_sent})
-        if len(rows) == PAGE_SIZE:
-            self.notify()
-
-    async def _send(self, coordinator: str, transaction_ids: list[str]) -> bool:
+    async def send(job: Job) -> None:
         try:
-            await self._context.get(CoordinatorDirectory).get(coordinator).wake(transaction_ids)
-        except DockyardError as error:
-            extra = {"coordinator": coordinator, "error": error.message}
-            log.warning("coordinator could not be told that pending actions have results", extra=extra)
-            return False
-        return True
+            await context.get(CoordinatorDirectory).get(job.attributes["coordinator"]).wake(job.key.split()[:1])
+        except DockyardError:
+            # At a pending action's deadline the coordinator repeats its command without being asked.
+            if job.failing_seconds < job.attributes["seconds"]:
+                raise
+
+    retry = RetryPolicy(FAILURES_MAX, delay_seconds_max=context.settings.recovery_interval_seconds)
+    kind = JobKind(WAKE_KIND, send, "wake-ups", retry, is_transactional=False, lease_seconds=WAKE_LEASE_SECONDS)
+    context.get(JobQueue).declare(kind)

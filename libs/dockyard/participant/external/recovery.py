@@ -14,10 +14,12 @@ from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external.call_table import COLUMNS, to_call
 from dockyard.participant.external.executor import ExternalExecutor
-from dockyard.participant.external.pending import CheckLoop
+from dockyard.runtime.clock import wait_for_event
 from dockyard.telemetry.logs import get_logger
 
 CONCURRENT_CALLS_MAX = 32
+# The longest time between two looks at the database, which find the work that another replica has left.
+CHECK_INTERVAL_SECONDS_MAX = 1.0
 # Commands that events have started wait in a queue of this size for one of this many workers.
 QUEUE_SIZE_MAX, WORKER_COUNT = 4096, 64
 
@@ -48,18 +50,23 @@ SELECT_NOW = text("SELECT now()")
 log = get_logger(__name__)
 
 
-class CallRecovery(CheckLoop):
+class CallRecovery:
     """The finisher of one action's calls that no caller waits for. Each is repeated on one replica at a time.
 
     The calls are in the database, so losing the queue of new ones only delays them.
     """
 
     def __init__(self, context: ServiceContext, executor: ExternalExecutor) -> None:
-        super().__init__(context)
+        self._context = context
+        self._notified = asyncio.Event()
         self._executor = executor
         self._action = executor.functions.action
         self._queue: asyncio.Queue[ActionCommand] = asyncio.Queue(QUEUE_SIZE_MAX)
         self._in_flight = 0
+
+    def notify(self) -> None:
+        """Look for due calls now."""
+        self._notified.set()
 
     def enqueue(self, commands: Sequence[ActionCommand]) -> None:
         """Queue commands whose calls have been committed. Those that do not fit are found in the database later."""
@@ -76,7 +83,13 @@ class CallRecovery(CheckLoop):
         async with asyncio.TaskGroup() as tasks:
             for _ in range(WORKER_COUNT):
                 tasks.create_task(self._run_worker())
-            await self._repeat(lambda: self._start_due(tasks))
+            interval_seconds = min(self._context.settings.recovery_interval_seconds, CHECK_INTERVAL_SECONDS_MAX)
+            while True:
+                self._notified.clear()
+                # An outage is not logged here: the components that need the database already report it.
+                with suppress(UnavailableError, InDoubtError):
+                    await self._start_due(tasks)
+                await wait_for_event(self._notified, interval_seconds)
 
     async def run_once(self) -> None:
         """Make one attempt of each call that is due, or that becomes due because another has finished."""

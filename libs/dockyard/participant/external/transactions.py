@@ -28,11 +28,12 @@ from dockyard.execution.results import (
     to_stored,
 )
 from dockyard.execution.signatures import name_of
+from dockyard.jobs.queue import JobQueue
 from dockyard.participant.action_command import ActionCommand, OutcomeListeners
 from dockyard.participant.external import call_table
 from dockyard.participant.external.call_table import StepRecords, UnfinishedCall
 from dockyard.participant.external.functions import DeclaredFunctions, Hook, decode_argument
-from dockyard.participant.external.pending import WakeSender, mark_pending
+from dockyard.participant.external.pending import mark_pending
 from dockyard.participant.external.plan import CallKind, NoCall, RepeatCall, StartCall, WaitFor, decide
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds
 from dockyard.transaction import Transaction
@@ -263,7 +264,7 @@ class CallRecorder:
                 [(item.key, structs.replace(results[item], pending=ended[item.key]).encode()) for item in decided]
             )
             await call_table.release_waiting(unit.connection, decided)
-            unit.after_commit(unit.context.get(WakeSender).notify)
+            unit.after_commit(unit.context.get(JobQueue).wake)
         return ended
 
     async def _notify(self, unit: UnitOfWork, answers: Mapping[ActionCommand, Answer]) -> None:

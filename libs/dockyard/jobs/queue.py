@@ -1,0 +1,358 @@
+"""The worker that claims and runs the due jobs of all kinds, on every replica.
+
+A claim moves a job's due time to the end of a lease, and counts the attempt as open. So a crash needs no clean-up, and
+is not forgotten: a job with two interrupted attempts is a suspect, of which a replica runs one at a time, and after
+five it is parked.
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import httpx
+import msgspec
+from sqlalchemy import text
+
+from dockyard.core.context import ServiceContext
+from dockyard.db.backlog_monitor import BacklogMonitor
+from dockyard.db.batch_sql import bigint_arrays, boolean_arrays, double_arrays, integer_arrays, text_arrays
+from dockyard.errors import (
+    ROLLOUT_WAIT_SECONDS,
+    HandlerTimeoutError,
+    InDoubtError,
+    UnavailableError,
+    UnknownContractError,
+)
+from dockyard.jobs import table
+from dockyard.jobs.retry_rule import FailureCause, RetryDecision, RetryPolicy, decide_retry
+from dockyard.jobs.table import IDENTITY_PARAMETERS, IS_CURRENT_SQL, RUNNING_LOCK_SQL, Job, JobSupersededError
+from dockyard.payloads import describe_exception, to_safe_text
+from dockyard.resilience.failure_classification import as_transient, requested_wait_seconds
+from dockyard.runtime.background_tasks import retry_forever
+from dockyard.runtime.clock import wait_for_event
+from dockyard.telemetry.logs import get_logger
+
+FAILURES_MAX = INTERRUPTIONS_MAX = 5
+SUSPECT_INTERRUPTIONS = 2
+DEFAULT_RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=0.1, delay_seconds_max=30.0)
+POLL_INTERVAL_SECONDS = 0.75
+UNDECLARED_POLL_INTERVAL_SECONDS = 60.0
+# During an outage, a failed attempt keeps its slot for this long, which limits the rate of attempts.
+OUTAGE_PAUSE_SECONDS = 1.0
+# Other jobs of a kind succeed if one has done so this recently, and the kind has recovered at least that long ago. A
+# dependency that is back from an outage may refuse much of the backlog at first.
+RECENT_SUCCESS_SECONDS, RECOVERY_SECONDS = 30.0, 3600.0
+
+# If a job's transaction has outlasted its lease and still runs, this only renews the lease.
+_IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:running)"
+CLAIM = text(
+    f"""
+    WITH wanted AS (
+        SELECT * FROM unnest(:kinds, :slots, :leases) AS wanted (kind, slots, lease_seconds)
+    ), ordinary AS MATERIALIZED (
+        SELECT id FROM wanted, LATERAL (
+            SELECT id FROM dockyard.jobs
+             WHERE kind = wanted.kind AND {_IS_DUE} AND open_attempts < {SUSPECT_INTERRUPTIONS}
+             ORDER BY due_at, id LIMIT slots FOR UPDATE SKIP LOCKED) AS due
+    ), suspect AS MATERIALIZED (
+        SELECT id FROM dockyard.jobs WHERE kind = ANY(:kinds) AND {_IS_DUE} AND open_attempts >= {SUSPECT_INTERRUPTIONS}
+         ORDER BY due_at LIMIT :suspects FOR UPDATE SKIP LOCKED
+    ), picked AS MATERIALIZED (
+        SELECT id, pg_try_advisory_xact_lock({RUNNING_LOCK_SQL}) AS is_free
+          FROM (TABLE ordinary UNION ALL TABLE suspect) AS due
+    )
+    UPDATE dockyard.jobs
+       SET due_at = now() + make_interval(secs => lease_seconds), attempt = attempt + is_free::int,
+           open_attempts = open_attempts + is_free::int
+      FROM picked, wanted
+     WHERE jobs.id = ANY(ARRAY(SELECT id FROM picked)) AND (jobs.id, jobs.kind) = (picked.id, wanted.kind)
+    RETURNING is_free, attributes::text, jobs.id, attempt, jobs.kind, key, data, traceparent,
+              open_attempts - 1, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0)
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("kinds"), *integer_arrays("slots"), *double_arrays("leases"), *bigint_arrays("running"))
+# A job that another transaction has locked is being replaced, cancelled or erased, which also ends its attempt.
+RECORD_FAILURES = text(
+    f"""
+    UPDATE dockyard.jobs
+       SET open_attempts = 0, failures = failures + counts::int, parked = parks, error = failed.error,
+           failing_since = coalesce(failing_since, now()), due_at = now() + make_interval(secs => delay_seconds)
+      FROM unnest(:ids, :errors, :counts, :delays, :parks) AS failed (failed_id, error, counts, delay_seconds, parks)
+     WHERE id = failed_id
+       AND id = ANY(ARRAY(SELECT id FROM dockyard.jobs WHERE {IS_CURRENT_SQL} FOR UPDATE SKIP LOCKED))
+    RETURNING id
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*IDENTITY_PARAMETERS, *text_arrays("errors"), *boolean_arrays("counts", "parks"), *double_arrays("delays"))
+FORGIVE = text(
+    f"UPDATE dockyard.jobs SET open_attempts = open_attempts - 1 WHERE {IS_CURRENT_SQL} AND open_attempts > 0"  # noqa: S608
+).bindparams(*IDENTITY_PARAMETERS)
+# A replica of another release that has the kind would have claimed one of its jobs.
+PARK_UNDECLARED = text(
+    f"""
+    WITH overdue AS (
+        SELECT id, kind, due_at < now() - interval '{ROLLOUT_WAIT_SECONDS} s' AS is_overdue, attempt FROM dockyard.jobs
+         WHERE scheduled_at <= now() AND due_at IS NOT NULL AND NOT parked AND kind <> ALL(:kinds)
+    )
+    UPDATE dockyard.jobs SET parked = true, error = 'this release has no handler for ' || kind || ': declare it again'
+     WHERE id = ANY(ARRAY(
+           SELECT id FROM overdue
+            WHERE is_overdue AND kind NOT IN (SELECT kind FROM overdue WHERE attempt > 0 AND NOT is_overdue)
+            LIMIT 10000))
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("kinds"))
+SELECT_UNDECLARED = text("SELECT DISTINCT kind FROM dockyard.jobs WHERE kind <> ALL(:kinds)").bindparams(
+    *text_arrays("kinds")
+)
+JOBS_BACKLOG = text(
+    """
+    SELECT coalesce(component, 'undeclared jobs'), coalesce(extract(epoch FROM now() - min(oldest)), 0)::float8,
+           coalesce(sum(unfinished), 0)::bigint, coalesce(sum(parked), 0)::bigint
+      FROM unnest(CAST(:kinds AS text[]) || ''::text, CAST(:components AS text[])) AS declared (kind, component)
+      FULL JOIN (SELECT kind, min(scheduled_at) FILTER (WHERE NOT parked) AS oldest,
+                        count(*) FILTER (WHERE NOT parked) AS unfinished, count(*) FILTER (WHERE parked) AS parked
+                   FROM dockyard.jobs WHERE scheduled_at <= now() GROUP BY kind) AS due USING (kind)
+     GROUP BY component
+    """
+)
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class JobKind:
+    """The declaration of one kind of job.
+
+    Attributes:
+        name: The category, a colon and a name, such as `timer:remind`.
+        run: Makes one attempt. If it raises, the job is retried or parked.
+        component: The label of the kind's backlog in the metrics.
+        retry: The limits of the attempts and the delays.
+        is_transactional: True if `run` begins and finishes the job in a transaction, with its effect. Otherwise the job
+            is finished after `run` has returned, which must be within the lease.
+        lease_seconds: For how long other replicas leave a claimed job alone, also after a crash. The default exceeds
+            the time for which a handler may wait for its turn, so that such a wait does not look like a crash.
+        concurrency_max: For each replica, so that a kind that hangs leaves connections for the others.
+    """
+
+    name: str
+    run: Callable[[Job], Awaitable[None]]
+    component: str
+    retry: RetryPolicy = DEFAULT_RETRY
+    is_transactional: bool = True
+    lease_seconds: float = 8.0
+    concurrency_max: int = 6
+
+
+@dataclass(slots=True)
+class _KindState:
+    """A declared kind, its attempts in this process, and when they have succeeded."""
+
+    kind: JobKind
+    busy_slots: int = 0
+    succeeded_at: float = -math.inf
+    recovered_at: float = -math.inf
+    # The jobs whose effect outside the database is done, and that are not deleted yet.
+    done: list[Job] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class _FailedJob:
+    job: Job
+    error: str
+    decision: RetryDecision
+
+
+class JobQueue:
+    """One replica's worker. Get it with `context.get(JobQueue)`, for the first time at startup."""
+
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self._clock = context.clock
+        self._kinds: dict[str, _KindState] = {}
+        self._running: dict[int, Job] = {}
+        self._failed: list[_FailedJob] = []
+        self._wakeup = asyncio.Event()
+        context.add_task(self.run)
+        context.on_drain(self._drain)
+
+    def declare(self, kind: JobKind) -> None:
+        """Run the jobs of a kind. Call this at startup."""
+        self._kinds[kind.name] = _KindState(kind)
+
+    def wake(self) -> None:
+        """Look for due jobs now. Call this after a commit that has added one."""
+        self._wakeup.set()
+
+    async def run(self) -> None:
+        """Run jobs as they become due, and report the backlog, until the task is cancelled."""
+        self._running.clear()
+        for state in self._kinds.values():
+            state.busy_slots = 0
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._watch_undeclared())
+            tasks.create_task(self.create_backlog_monitor().run())
+            if self._kinds:
+                await retry_forever(partial(self._poll, tasks), self._clock, "running jobs", {})
+
+    async def run_due(self, prefix: str = "") -> int:
+        """Attempt the due jobs whose kinds start with `prefix`, and count them. For tests without background tasks."""
+        attempted: list[int] = []
+        while jobs := await self._claim([name for name in self._kinds if name.startswith(prefix)], attempted):
+            failed = await asyncio.gather(*map(self._attempt, jobs))
+            await self._store_results()
+            attempted += [job.id if cause else 0 for job, cause in zip(jobs, failed, strict=True)]
+        return len(attempted)
+
+    def create_backlog_monitor(self) -> BacklogMonitor:
+        """Create the monitor that reports the lag, the size and the parked jobs of each kind."""
+        values = {"kinds": list(self._kinds), "components": [state.kind.component for state in self._kinds.values()]}
+        return BacklogMonitor(self._context.database, [JOBS_BACKLOG], self._clock, values=values)
+
+    async def _poll(self, tasks: asyncio.TaskGroup) -> None:
+        self._wakeup.clear()
+        await self._store_results()
+        for job in await self._claim(self._kinds):
+            self._kinds[job.kind].busy_slots += 1
+            tasks.create_task(self._attempt_in_slot(job))
+        await wait_for_event(self._wakeup, POLL_INTERVAL_SECONDS)
+
+    async def _claim(self, names: Collection[str], excluded: Sequence[int] = ()) -> list[Job]:
+        states, claimed_at = [self._kinds[name] for name in names], self._clock.monotonic()
+        values = {
+            "kinds": list(names),
+            "slots": [max(state.kind.concurrency_max - state.busy_slots, 0) for state in states],
+            "leases": [state.kind.lease_seconds + self._context.settings.breakpoint_seconds for state in states],
+            "running": [*self._running, *(failed.job.id for failed in self._failed), *excluded],
+            "suspects": int(all(job.interruptions < SUSPECT_INTERRUPTIONS for job in self._running.values())),
+        }
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(CLAIM, values)
+        jobs = [_to_job(claimed_at, *columns) for is_free, *columns in rows if is_free]
+        if len(jobs) < len(rows):
+            self.wake()
+        self._running |= {job.id: job for job in jobs}
+        return jobs
+
+    async def _attempt_in_slot(self, job: Job) -> None:
+        state = self._kinds[job.kind]
+        try:
+            if await self._attempt(job) is FailureCause.OUTAGE and not self._has_recent_success(state):
+                self.wake()
+                await self._clock.sleep(OUTAGE_PAUSE_SECONDS)
+        finally:
+            state.busy_slots -= 1
+            self.wake()
+
+    async def _attempt(self, job: Job) -> FailureCause | None:
+        """Run a job, note its result for `_store_results`, and return the cause if it has failed."""
+        state, cause = self._kinds[job.kind], None
+        if job.interruptions >= INTERRUPTIONS_MAX:
+            error = f"the process ended during each of {job.interruptions} attempts, perhaps for lack of memory"
+            self._failed.append(_FailedJob(job, error, RetryDecision(counts=False, delay_seconds=0, parks=True)))
+            cause = FailureCause.OWN
+        else:
+            try:
+                with suppress(JobSupersededError):
+                    await state.kind.run(job)
+                    self._note_success(state, job)
+            except Exception as error:  # noqa: BLE001  # Any error of a handler is stored with its job.
+                cause = self._note_failure(state, job, error)
+        del self._running[job.id]  # If the task is cancelled, `_drain` needs the entry.
+        return cause
+
+    def _note_success(self, state: _KindState, job: Job) -> None:
+        now = self._clock.monotonic()
+        if now - state.succeeded_at > RECOVERY_SECONDS:
+            state.recovered_at = now
+        state.succeeded_at = now
+        if not state.kind.is_transactional:
+            state.done.append(job)
+
+    def _note_failure(self, state: _KindState, job: Job, error: Exception) -> FailureCause:
+        has_recovered = self._clock.monotonic() - state.recovered_at > RECOVERY_SECONDS
+        cause = _find_cause(error, others_succeed=has_recovered and self._has_recent_success(state))
+        wait_seconds = requested_wait_seconds(error)
+        decision = decide_retry(state.kind.retry, cause, job.failures, job.failing_seconds, wait_seconds)
+        self._failed.append(failed := _FailedJob(job, _describe(error), decision))
+        if decision.counts or not job.failing_seconds:
+            shows_stack = cause is FailureCause.OWN and not isinstance(error, httpx.HTTPStatusError)
+            log.warning("job failed", extra=_log_fields(failed), exc_info=error if shows_stack else None)
+        return cause
+
+    def _has_recent_success(self, state: _KindState) -> bool:
+        return self._clock.monotonic() - state.succeeded_at < RECENT_SUCCESS_SECONDS
+
+    async def _store_results(self) -> None:
+        """Delete the jobs that are done, and delay or park the failed ones. If this raises, the next poll does."""
+        for state in self._kinds.values():
+            if done := state.done[:]:
+                async with self._context.database.transaction() as connection:
+                    await table.finish_jobs(connection, done)
+                del state.done[: len(done)]
+        if failed := self._failed[:]:
+            await self._record_failures(failed)
+            del self._failed[: len(failed)]
+
+    async def _record_failures(self, failed: Sequence[_FailedJob]) -> None:
+        values = {
+            **table.identify([item.job for item in failed]),
+            "errors": [item.error for item in failed],
+            "counts": [item.decision.counts for item in failed],
+            "delays": [item.decision.delay_seconds for item in failed],
+            "parks": [item.decision.parks for item in failed],
+        }
+        recorded = set((await self._context.database.execute_write(RECORD_FAILURES, values)).column())
+        for item in failed:
+            if item.decision.parks and item.job.id in recorded:
+                log.error("job became a dead letter", extra=_log_fields(item))
+            elif item.decision.delay_seconds < POLL_INTERVAL_SECONDS:
+                asyncio.get_running_loop().call_later(item.decision.delay_seconds, self.wake)
+
+    async def _drain(self) -> None:
+        """Store the last results. The attempts that the shutdown has interrupted do not count."""
+        with suppress(UnavailableError, InDoubtError):
+            await self._store_results()
+            if self._running:
+                await self._context.database.execute_write(FORGIVE, table.identify(list(self._running.values())))
+
+    async def _watch_undeclared(self) -> None:
+        """Warn about the jobs of kinds that this release lacks, and park those that no other release runs."""
+        database, values = self._context.database, {"kinds": list(self._kinds)}
+        with suppress(UnavailableError):
+            async with database.read() as connection:
+                for kind in (await connection.execute(SELECT_UNDECLARED, values)).column():
+                    message = "jobs need a handler that this release lacks; declare it, or they become dead letters"
+                    log.warning(message, extra={"kind": kind})
+        while True:
+            with suppress(UnavailableError):
+                async with database.read() as connection:
+                    await connection.execute(PARK_UNDECLARED, values)
+            await self._clock.sleep(UNDECLARED_POLL_INTERVAL_SECONDS)
+
+
+def _to_job(claimed_at: float, attributes: str, *columns: Any) -> Job:
+    return Job(*columns, attributes=msgspec.json.decode(attributes), claimed_at=claimed_at)
+
+
+def _find_cause(error: Exception, *, others_succeed: bool) -> FailureCause:
+    transient = as_transient(error)
+    if transient is None or isinstance(transient, HandlerTimeoutError):
+        return FailureCause.OWN
+    if isinstance(transient, UnknownContractError):
+        return FailureCause.ROLLOUT
+    if requested_wait_seconds(transient):
+        return FailureCause.THROTTLED
+    return FailureCause.PARTIAL_OUTAGE if others_succeed else FailureCause.OUTAGE
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, httpx.HTTPStatusError):  # Its text has the URL, which may have a secret.
+        return f"the outside system responded with {error.response.status_code}"
+    return to_safe_text(describe_exception(error), table.ERROR_LENGTH_MAX)
+
+
+def _log_fields(failed: _FailedJob) -> dict[str, object]:
+    return {"kind": failed.job.kind, "key": failed.job.key, "job_id": failed.job.id, "error": failed.error}

@@ -1,0 +1,217 @@
+"""The `jobs` table: how a transaction adds, replaces, cancels and finishes jobs.
+
+The jobs of one kind and key run in order. Only the first has a due time, so a claim never reads those behind it. A
+worker's claim increments `attempt`, and the worker's later writes require that number, which fences a late worker.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Any
+
+import msgspec
+from sqlalchemy import bindparam, text
+from sqlalchemy.dialects.postgresql import ARRAY, INTERVAL
+
+from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.connection import Connection
+from dockyard.payloads import to_safe_text
+
+ERROR_LENGTH_MAX = 1000
+# The advisory lock that a job's transaction holds: a 16-bit tag, followed by the job's id.
+RUNNING_LOCK_SQL = "(17495::bigint << 48) + id"
+# True for the jobs with the given ids whose attempts are still the given ones.
+IS_CURRENT_SQL = "id = ANY(:ids) AND (id, attempt) IN (SELECT * FROM unnest(:ids, :attempts))"
+IDENTITY_PARAMETERS = (*bigint_arrays("ids"), *integer_arrays("attempts"))
+
+# Orders the additions to a key against the removal of its first job, so that a key always has one job that is due.
+LOCK_KEYS = text(
+    """
+    SELECT pg_advisory_xact_lock(hashtext(:kind), hash)
+      FROM (SELECT DISTINCT hashtext(key) AS hash FROM unnest(:keys) AS key ORDER BY hash) AS sorted
+    """
+).bindparams(*text_arrays("keys"))
+APPEND = text(
+    """
+    INSERT INTO dockyard.jobs (kind, key, data, attributes, traceparent, error, parked, due_at)
+    SELECT CAST(:kind AS text), key, data, attributes::jsonb, traceparent, :error, :parked,
+           CASE WHEN row_number() OVER (PARTITION BY key ORDER BY place) = 1
+                 AND NOT EXISTS (SELECT FROM dockyard.jobs WHERE (kind, key) = (:kind, new.key)) THEN now() END
+      FROM unnest(:keys, :data, :attributes, :traceparents) WITH ORDINALITY
+           AS new (key, data, attributes, traceparent, place)
+     ORDER BY place
+    """
+).bindparams(*text_arrays("keys", "attributes", "traceparents"), *bytea_arrays("data"))
+SELECT_USED_KEYS = text(
+    "SELECT key FROM dockyard.jobs WHERE kind = :kind AND key = ANY(:keys) AND due_at IS NOT NULL"
+).bindparams(*text_arrays("keys"))
+# Unlike a row lock, this does not make a cancellation wait for the handler.
+BEGIN = text(
+    f"SELECT pg_advisory_xact_lock({RUNNING_LOCK_SQL}) FROM dockyard.jobs WHERE {IS_CURRENT_SQL}"  # noqa: S608
+).bindparams(*IDENTITY_PARAMETERS)
+LOCK_CURRENT = text(f"SELECT FROM dockyard.jobs WHERE {IS_CURRENT_SQL} FOR UPDATE").bindparams(*IDENTITY_PARAMETERS)
+DELETE_CURRENT = text(f"DELETE FROM dockyard.jobs WHERE {IS_CURRENT_SQL}").bindparams(  # noqa: S608
+    *IDENTITY_PARAMETERS
+)
+PROMOTE = text(
+    """
+    UPDATE dockyard.jobs SET due_at = now()
+     WHERE due_at IS NULL AND id = ANY(ARRAY(
+           SELECT (SELECT id FROM dockyard.jobs WHERE (kind, key) = (:kind, ended.key) ORDER BY id LIMIT 1)
+             FROM unnest(:keys) AS ended (key)))
+    """
+).bindparams(*text_arrays("keys"))
+# A replacement updates its predecessor's row, so a cancellation that waits for that row's lock deletes the replacement.
+REPLACE = text(
+    """
+    WITH changes AS (
+        SELECT *, greatest(at, statement_timestamp() + delay, statement_timestamp()) AS due_at
+          FROM unnest(:kinds, :keys, :data, :times, :delays, :traceparents)
+               AS change (kind, key, data, at, delay, traceparent)
+    ), cancelled AS (
+        DELETE FROM dockyard.jobs USING changes
+         WHERE (jobs.kind, jobs.key) = (changes.kind, changes.key) AND changes.data IS NULL
+    )
+    INSERT INTO dockyard.jobs (kind, key, scheduled_at, due_at, data, traceparent)
+    SELECT kind, key, due_at, due_at, data, traceparent FROM changes WHERE data IS NOT NULL ORDER BY kind, key
+    ON CONFLICT (kind, key) WHERE due_at IS NOT NULL DO UPDATE
+       SET id = excluded.id, scheduled_at = excluded.due_at, due_at = excluded.due_at, data = excluded.data,
+           traceparent = excluded.traceparent, open_attempts = 0, failures = 0, failing_since = NULL, error = '',
+           parked = false
+    """
+).bindparams(
+    *text_arrays("kinds", "keys", "traceparents"),
+    *bytea_arrays("data"),
+    *timestamp_arrays("times"),
+    bindparam("delays", type_=ARRAY(INTERVAL)),
+)
+
+
+class JobSupersededError(Exception):
+    """An error that rolls back the handler of a job that was replaced, cancelled or claimed again."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewJob:
+    """A job to append to the queue of its key. `attributes` describe `data`, and contain no personal data."""
+
+    key: str
+    data: bytes
+    attributes: Mapping[str, Any] = field(default_factory=dict)
+    traceparent: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A job that this replica has claimed.
+
+    Attributes:
+        interruptions: How many attempts directly before this one began and never ended.
+        failures: The failed attempts that have counted.
+        failing_seconds: The time since the first failed attempt.
+        claimed_at: A monotonic time before the claim, from which its lease can be measured.
+    """
+
+    id: int
+    attempt: int
+    kind: str
+    key: str
+    data: bytes = field(repr=False)
+    traceparent: str
+    interruptions: int
+    failures: int
+    failing_seconds: float
+    attributes: Mapping[str, Any] = field(kw_only=True)
+    claimed_at: float = field(kw_only=True)
+
+
+@dataclass(frozen=True, slots=True)
+class JobReplacement:
+    """A job that replaces the only job of its key. Without `data`, it only deletes that job.
+
+    Attributes:
+        finishes: The job of this key that the transaction runs. If it is superseded, the transaction fails.
+    """
+
+    kind: str
+    key: str
+    data: bytes | None = None
+    at: datetime | None = None
+    after: timedelta | None = None
+    traceparent: str = ""
+    finishes: Job | None = None
+
+
+def replace_job(unit: UnitOfWork, replacement: JobReplacement) -> None:
+    """Buffer a replacement. It follows the unit's other writes, so that all transactions lock jobs after other rows."""
+    unit.defer(_write_last, replacement)
+
+
+async def append_jobs(
+    connection: Connection, kind: str, jobs: Sequence[NewJob], error: str = "", *, parked: bool = False
+) -> None:
+    """Add jobs behind those of their keys, which stay locked until the commit. So call this late in a transaction."""
+    if not jobs:
+        return
+    keys = {"kind": kind, "keys": [job.key for job in jobs]}
+    values = {
+        "data": [job.data for job in jobs],
+        "attributes": [msgspec.json.encode(job.attributes).decode() for job in jobs],
+        "traceparents": [job.traceparent for job in jobs],
+        "error": to_safe_text(error, ERROR_LENGTH_MAX),
+        "parked": parked,
+    }
+    await connection.execute(LOCK_KEYS, keys)
+    await connection.execute(APPEND, keys | values)
+
+
+async def find_used_keys(connection: Connection, kind: str, keys: Collection[str]) -> set[str]:
+    """Return those of the keys that have a job."""
+    return set((await connection.execute(SELECT_USED_KEYS, {"kind": kind, "keys": sorted(keys)})).column())
+
+
+async def begin_jobs(connection: Connection, jobs: Sequence[Job]) -> None:
+    """Keep other replicas from claiming jobs until this transaction ends. Raises `JobSupersededError`."""
+    if len(await connection.execute(BEGIN, identify(jobs))) < len(jobs):
+        raise JobSupersededError
+
+
+async def finish_jobs(connection: Connection, jobs: Sequence[Job]) -> bool:
+    """Delete jobs of one kind, and make their successors due. Return False if any of them was superseded."""
+    kind, keys = jobs[0].kind, [job.key for job in jobs]
+    count = await connection.count(DELETE_CURRENT, identify(jobs))
+    await promote_successors(connection, kind, keys)
+    return count == len(jobs)
+
+
+async def promote_successors(connection: Connection, kind: str, keys: Sequence[str]) -> None:
+    """Make the first job of each key due, after this transaction has deleted its predecessor."""
+    await connection.execute(LOCK_KEYS, {"kind": kind, "keys": keys})
+    await connection.execute(PROMOTE, {"kind": kind, "keys": keys})
+
+
+def identify(jobs: Sequence[Job]) -> dict[str, list[int]]:
+    """Return the parameters of `IS_CURRENT_SQL`."""
+    return {"ids": [job.id for job in jobs], "attempts": [job.attempt for job in jobs]}
+
+
+async def _write_last(unit: UnitOfWork, replacements: list[JobReplacement]) -> None:
+    for replacement in replacements:
+        unit.defer(_write, replacement)
+
+
+async def _write(unit: UnitOfWork, replacements: list[JobReplacement]) -> None:
+    finished = [item.finishes for item in replacements if item.finishes]
+    if finished and len(await unit.connection.execute(LOCK_CURRENT, identify(finished))) < len(finished):
+        raise JobSupersededError
+    latest = {(item.kind, item.key): item for item in replacements}.values()
+    values = {
+        "kinds": [item.kind for item in latest],
+        "keys": [item.key for item in latest],
+        "data": [item.data for item in latest],
+        "times": [item.at for item in latest],
+        "delays": [item.after for item in latest],
+        "traceparents": [item.traceparent for item in latest],
+    }
+    await unit.connection.execute(REPLACE, values)

@@ -1,0 +1,215 @@
+"""One catalogue of failures, for each kind of job that runs an application's function (G9, G15, G16)."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
+
+import httpx
+import pytest
+
+from dockyard import InDoubtError, OverloadedError, Service, Topic, Transaction, UnavailableError
+from dockyard.errors import UnknownContractError
+from dockyard.jobs import queue
+from dockyard.jobs.queue import FAILURES_MAX, INTERRUPTIONS_MAX, JobQueue
+from dockyard.jobs.table import append_jobs
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.retry_queue import to_job
+from tests.conftest import DatabaseFactory
+from tests.jobs import pass_time, run_jobs
+from tests.running_service import LONG_TIMEOUTS, RunningService, run_service
+from tests.server_processes import NAMESPACE
+from tests.unit.saga.test_scheduler import http_error
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+KINDS = {"timer": "timer:work", "event": "event:notes-notes", "delivery": "external:notes:work"}
+SELECT_STATE = "SELECT failures, parked FROM dockyard.jobs WHERE key = 'a'"
+SELECT_DELAY = "SELECT round(extract(epoch FROM due_at - failing_since))::int FROM dockyard.jobs"
+OUTAGES = [
+    UnavailableError("down"),
+    InDoubtError("lost"),
+    http_error(502),
+    httpx.ReadError("lost"),
+    ConnectionRefusedError(),
+    ExceptionGroup("tasks", [UnavailableError("down"), ConnectionResetError()]),
+]
+BUGS = [ValueError("a bug \0"), http_error(400), ExceptionGroup("tasks", [UnavailableError("down"), KeyError()])]
+
+
+@dataclass(frozen=True)
+class Note:
+    key: str
+
+
+NOTES = Topic("notes", events=[Note], publishers=["notes"], subscribers=["notes"])
+
+
+class Worker:
+    """A replica whose one function raises `errors[key]`, waits if the key is in `hanging`, or records the key."""
+
+    running: RunningService
+
+    def __init__(self, kind: str, url: str, redis_url: str) -> None:
+        self.kind, self.url, self.redis_url = kind, url, redis_url
+        self.errors: dict[str, Exception] = {}
+        self.hanging: set[str] = set()
+        self.begun: list[str] = []
+        self.done: list[str] = []
+
+    async def work(self, _: Any, note: Note) -> None:
+        self.begun.append(note.key)
+        if note.key in self.hanging:
+            await asyncio.Event().wait()
+        if note.key in self.errors:
+            raise self.errors[note.key]
+        self.done.append(note.key)
+
+    @asynccontextmanager
+    async def run(self, *, background_tasks: bool = False) -> AsyncIterator["Worker"]:
+        service: Service[Any] = Service("notes")
+        self.command = service.command(name="work")(self.work)
+        service.subscribe(NOTES, Note)(self.work)
+        service.subscribe_external(NOTES, Note, name="work", timeout_seconds=WAIT_TIMEOUT_SECONDS)(self.work)
+        settings = {"redis_url": self.redis_url, "redis_namespace": NAMESPACE, "drain_seconds": 1, **LONG_TIMEOUTS}
+        async with run_service(service, self.url, background_tasks=background_tasks, **settings) as self.running:
+            yield self
+
+    async def add(self, *keys: str) -> None:
+        async with self.running.service.transaction() as tx:
+            for key in keys:
+                await self._add(tx, key)
+
+    async def _add(self, tx: Transaction, key: str) -> None:
+        if self.kind == "timer":
+            tx.schedule(self.command, Note(key), after=timedelta(), key=key)
+            return
+        data, time = NOTES.codec(Note).encode(Note(key)), "2026-01-31T00:00:00+00:00"
+        event = DeliveredEvent(key, "notes", "Note", "/services/notes", key, time, "", data, "notes:notes:0", 1)
+        await append_jobs(tx.connection, KINDS[self.kind], [to_job(event)])
+
+    async def attempt(self, times: int = 1) -> list[tuple[Any, ...]]:
+        """Attempt each job `times` times, and return the failures of the job `a` and whether it is parked."""
+        for _ in range(times):
+            await run_jobs(self.running.context)
+        return await self.running.rows(SELECT_STATE)
+
+
+@pytest.fixture(params=KINDS)
+async def stopped(request: pytest.FixtureRequest, make_database: DatabaseFactory, clean_redis: str) -> Worker:
+    return Worker(request.param, await make_database("notes", seed_sql=["SELECT 1"]), clean_redis)
+
+
+@pytest.fixture
+async def worker(stopped: Worker) -> AsyncIterator[Worker]:
+    async with stopped.run():
+        yield stopped
+
+
+async def test_a_bug_parks_only_its_job_until_an_operator_retries_it(worker: Worker) -> None:
+    for error in BUGS:
+        worker.errors["a"] = error
+        await worker.add("a", "b")
+        assert await worker.attempt(FAILURES_MAX - 1) == [(FAILURES_MAX - 1, False)]
+        assert await worker.attempt(2) == [(FAILURES_MAX, True)]
+        (letter,) = (await worker.running.admin_http.get("/v1/messages")).json()["messages"]
+        assert "http://bank" not in letter["error"]
+        worker.errors.clear()
+        await worker.running.admin_http.post(f"/v1/messages/{letter['message_id']}/retry", json={"justification": "ok"})
+        assert await worker.attempt() == []
+    assert worker.done == ["b", "a"] * len(BUGS)
+
+
+async def test_an_outage_never_counts_and_slows_the_attempts_down(worker: Worker) -> None:
+    await worker.add("a")
+    for error in OUTAGES:
+        worker.errors["a"] = error
+        assert await worker.attempt() == [(0, False)]
+        await pass_time(worker.url, timedelta(days=1))
+    ((seconds,),) = await worker.running.rows(SELECT_DELAY)
+    assert seconds >= timedelta(days=len(OUTAGES) - 1).total_seconds() + 5
+
+
+async def test_an_outage_of_one_job_counts_after_a_day(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    worker.errors["a"] = OUTAGES[0]
+    await worker.add("a", "b")
+    await worker.attempt()
+    await pass_time(worker.url, timedelta(days=1))
+    assert await worker.attempt() == [(0, False)], "the others have only just recovered"
+    monkeypatch.setattr(queue, "RECOVERY_SECONDS", 0)
+    monkeypatch.setattr(queue, "RECENT_SUCCESS_SECONDS", WAIT_TIMEOUT_SECONDS)
+    assert await worker.attempt() == [(1, False)]
+
+
+@pytest.mark.parametrize("error", [http_error(429, "900"), OverloadedError("wait", retry_after_seconds=900)], ids=repr)
+async def test_a_request_to_wait_is_obeyed_and_counts_after_a_day(worker: Worker, error: Exception) -> None:
+    worker.errors["a"] = error
+    await worker.add("a")
+    assert (await worker.attempt(), await worker.running.rows(SELECT_DELAY)) == ([(0, False)], [(900,)])
+    await pass_time(worker.url, timedelta(days=1))
+    assert await worker.attempt() == [(1, False)]
+
+
+async def test_work_that_this_release_cannot_read_counts_after_the_rollout(worker: Worker) -> None:
+    worker.errors["a"] = UnknownContractError("a newer release wrote this")
+    await worker.add("a")
+    assert await worker.attempt(FAILURES_MAX) == [(0, False)]
+    await pass_time(worker.url, timedelta(minutes=10))
+    assert await worker.attempt(FAILURES_MAX) == [(FAILURES_MAX, True)]
+
+
+async def test_a_job_that_keeps_killing_its_process_is_parked_and_its_neighbour_is_not(
+    worker: Worker, caplog: pytest.LogCaptureFixture
+) -> None:
+    await worker.add("a", "b")
+    claimed = []
+    while not await worker.running.rows("SELECT FROM dockyard.jobs WHERE open_attempts >= $1", INTERRUPTIONS_MAX):
+        await pass_time(worker.url, timedelta(hours=1))
+        process = JobQueue(worker.running.context)
+        process._kinds = worker.running.context.get(JobQueue)._kinds
+        claimed.append(jobs := await process._claim(process._kinds))
+        if [job.key for job in jobs] == ["b"]:  # Any process that has claimed `a` dies.
+            await process._attempt(jobs[0])
+            await process._store_results()
+    assert [len(jobs) for jobs in claimed] == [2, 2, 1, 1, 1, 1]
+    assert (await worker.attempt(), worker.begun) == ([(0, True)], ["b"])
+    assert [vars(record)["key"] for record in caplog.records if "dead letter" in record.message] == ["a"]
+
+
+async def test_a_shutdown_does_not_count(stopped: Worker) -> None:
+    async def has_begun() -> bool:
+        return bool(stopped.begun)
+
+    stopped.hanging.add("a")
+    async with stopped.run(background_tasks=True) as worker:
+        await worker.add("a")
+        await until(has_begun)
+    assert await worker.running.rows("SELECT open_attempts, failures FROM dockyard.jobs") == [(0, 0)]
+
+
+async def test_a_new_claim_fences_the_former_worker(worker: Worker) -> None:
+    await worker.add("a")
+    jobs = worker.running.context.get(JobQueue)
+    for error in (None, BUGS[0]):
+        await pass_time(worker.url, timedelta(hours=1))
+        (former,) = await jobs._claim(jobs._kinds)
+        await worker.running.rows("UPDATE dockyard.jobs SET attempt = attempt + 1")
+        worker.errors = {"a": error} if error else {}
+        await jobs._attempt(former)
+        await jobs._store_results()
+        assert await worker.running.rows(SELECT_STATE) == [(0, False)]
+
+
+async def test_jobs_that_no_release_runs_are_parked_after_the_rollout(worker: Worker) -> None:
+    await worker.add("a", "b")
+    database, none = worker.running.context.database, {"kinds": ["timer:other"]}
+    await database.execute_write(queue.PARK_UNDECLARED, none)
+    await pass_time(worker.url, timedelta(hours=1))
+    await database.execute_write(queue.PARK_UNDECLARED, {"kinds": [KINDS[worker.kind]]})
+    await worker.running.rows("UPDATE dockyard.jobs SET attempt = 1, due_at = now() WHERE key = 'b'")
+    await database.execute_write(queue.PARK_UNDECLARED, none)  # A replica of another release works on the backlog.
+    assert await worker.running.rows(SELECT_STATE) == [(0, False)]
+    await pass_time(worker.url, timedelta(hours=1))
+    async with run_service(Service("notes"), worker.url, background_tasks=True):
+        await until(lambda: worker.running.rows("SELECT FROM dockyard.jobs HAVING bool_and(parked)"))

@@ -1,0 +1,43 @@
+"""Deliberate bugs in the job queue, for mutation testing."""
+
+from tests.mutants.mutant import Mutant
+
+TESTS = "tests/integration/jobs/test_failures.py"
+
+MUTANTS = (
+    Mutant(
+        "a former worker finishes a job that another has claimed",
+        "libs/dockyard/jobs/table.py",
+        "(id, attempt) IN (SELECT * FROM unnest(:ids, :attempts))",
+        "cardinality(:attempts) > 0",
+        (f"{TESTS}::test_a_new_claim_fences_the_former_worker",),
+    ),
+    Mutant(
+        "an outage makes dead letters",
+        "libs/dockyard/jobs/retry_rule.py",
+        "FailureCause.OUTAGE: math.inf",
+        "FailureCause.OUTAGE: OUTAGE_SECONDS_MAX",
+        (f"{TESTS}::test_an_outage_never_counts_and_slows_the_attempts_down",),
+    ),
+    Mutant(
+        "a job ignores Retry-After",
+        "libs/dockyard/jobs/retry_rule.py",
+        "max(backoff_seconds, wait_seconds)",
+        "backoff_seconds",
+        (f"{TESTS}::test_a_request_to_wait_is_obeyed_and_counts_after_a_day",),
+    ),
+    Mutant(
+        "a job that kills its process is retried for ever",
+        "libs/dockyard/jobs/queue.py",
+        "if job.interruptions >= INTERRUPTIONS_MAX:",
+        "if False:",
+        (f"{TESTS}::test_a_job_that_keeps_killing_its_process_is_parked_and_its_neighbour_is_not",),
+    ),
+    Mutant(
+        "a shutdown counts as an interruption",
+        "libs/dockyard/jobs/queue.py",
+        "open_attempts = open_attempts - 1 WHERE",
+        "open_attempts = open_attempts WHERE",
+        (f"{TESTS}::test_a_shutdown_does_not_count",),
+    ),
+)
