@@ -25,8 +25,10 @@ async def until(
     Raises:
         TimeoutError: If the condition is still false after `timeout_seconds`.
     """
-    async with asyncio.timeout(timeout_seconds):
-        while not await condition():  # noqa: ASYNC110  # there is no event to wait for
+    async with asyncio.timeout(timeout_seconds) as timeout:
+        while not await condition():
+            if timeout.expired():  # `asyncio.wait_for`, which libraries use, can swallow a cancellation.
+                raise TimeoutError
             await asyncio.sleep(interval_seconds)
 
 

@@ -231,7 +231,9 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "handler-timeout": ProblemType("The handler did not finish in time, and was rolled back.", RETRY),
     "request-failed": ProblemType("The request, condition or item function of a saga's step failed.", DO_NOT_RETRY),
     "timeout": ProblemType("A service did not respond in time.", CHECK_OUTCOME),
-    "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
+    "rate-limited": ProblemType(
+        "The client exceeded its rate limit, or an outside system asked for a pause.", SLOW_DOWN
+    ),
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),
     "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", DO_NOT_RETRY),
     "unavailable": ProblemType("A dependency is temporarily unavailable.", RETRY),

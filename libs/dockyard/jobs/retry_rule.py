@@ -12,7 +12,7 @@ OUTAGE_SECONDS_MAX = 86_400.0
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """The retry policy of a saga step: exponential backoff from `first_delay_seconds` to `delay_seconds_max`.
+    """The retry policy of a saga step or a job: exponential backoff from `first_delay_seconds` to `delay_seconds_max`.
 
     Attributes:
         attempts_max: The number of attempts that may fail at a reachable participant. Before the pivot it also limits,
@@ -26,7 +26,7 @@ class RetryPolicy:
     delay_seconds_max: float = 5.0
 
     def delay_seconds(self, attempt: int) -> float:
-        """Return the seconds of exponential backoff before an attempt of a saga step. Attempt 1 has no delay."""
+        """Return the seconds of exponential backoff before an attempt. Attempt 1 has no delay."""
         if attempt <= 1:
             return 0.0
         return min(self.first_delay_seconds * 2.0 ** min(attempt - 2, 30), self.delay_seconds_max)
@@ -62,7 +62,7 @@ UNCOUNTED_SECONDS = {
 
 @dataclass(frozen=True, slots=True)
 class RetryDecision:
-    """What follows a failed attempt. If it `parks`, the work waits for an operator."""
+    """The decision after a failed attempt. If it `parks`, the work waits for an operator."""
 
     counts: bool
     delay_seconds: float

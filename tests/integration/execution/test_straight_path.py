@@ -108,7 +108,7 @@ async def test_a_queued_invocation_of_a_disconnected_client_is_not_begun(hotels_
     assert list(map(describe, queued.result())) == ["deadline-exceeded"]
 
 
-async def test_a_pivot_whose_commit_is_in_doubt_runs_once_even_if_the_clock_stands_still(hotels_url: str) -> None:
+async def test_a_pivot_whose_commit_is_in_doubt_runs_once_with_a_frozen_clock(hotels_url: str) -> None:
     service, saga, clock, runs = Service("hotels"), Saga("stay", input=Rooms), SystemClock(), []
     vars(clock)["now"] = lambda now=clock.now(): now  # noqa: B008
 

@@ -151,7 +151,6 @@ async def test_a_service_has_the_same_rights_after_a_failover(
         await asyncio.to_thread(
             group.fail_over, meanwhile=lambda: asyncio.run_coroutine_threadsafe(until(has_purged), loop).result()
         )
-        group.start_replica()
         async with open_redis(group.url) as administrator:
             assert await administrator.xlen(stream_key("trip_1")) == 2
         await until(has_purged)
@@ -162,4 +161,6 @@ async def test_a_service_has_the_same_rights_after_a_failover(
         for command in ("FAILOVER dockyard", "REMOVE dockyard", "SET dockyard quorum 9", "CONFIG GET *"):
             with pytest.raises(exceptions.NoPermissionError):
                 await pool.sentinel_manager.sentinels[0].execute_command("SENTINEL", *command.split())
+    # Last, because on a busy machine the sentinel may fail over again, and the new replica has no users.
+    group.start_replica()
     await harness.close()
