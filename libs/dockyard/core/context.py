@@ -206,14 +206,6 @@ class ServiceContext:
         self.on_drain(batcher.drain)
         return batcher.submit
 
-    async def write_own_rows(self, statement: TextClause, values: Values) -> Rows:
-        """Commit one statement on the framework's tables, on the reserved pool. Raises as `unit` does."""
-        before_commit, after_commit = commit_failpoints(self.name)
-        failpoint(before_commit)
-        rows = await self.reserved_database.execute_write(statement, values)
-        failpoint(after_commit)
-        return rows
-
     @asynccontextmanager
     async def unit(self, *, wait_for_locks: bool = True) -> AsyncIterator[UnitOfWork]:
         """Open a unit of work that commits when the block ends, and rolls back if the block raises.
@@ -234,6 +226,15 @@ class ServiceContext:
         failpoint(after_commit)
         if not connection.is_prepared:  # Any replica may commit a prepared transaction, or roll it back.
             unit.notify_committed()
+
+
+async def write_own_rows(context: ServiceContext, statement: TextClause, values: Values) -> Rows:
+    """Commit one statement on the framework's tables, on the reserved pool. Raises as `ServiceContext.unit` does."""
+    before_commit, after_commit = commit_failpoints(context.name)
+    failpoint(before_commit)
+    rows = await context.reserved_database.execute_write(statement, values)
+    failpoint(after_commit)
+    return rows
 
 
 @asynccontextmanager

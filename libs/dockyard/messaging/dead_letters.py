@@ -32,7 +32,7 @@ PARKED_BY_STATE = {"": [True, False], "dead-lettered": [True], "deferred": [Fals
 _ROW_ID = bindparam("message_id", type_=BigInteger)
 _AUDIT_PARAMS = [bindparam(name, type_=Text) for name in ("action_type", "operator", "justification", "evidence")]
 
-# A job is shown as a message. The jobs that are not events are in the consumer groups "timers" and "wakes".
+# A job is shown as a message. Those that are not events are in the groups "timers", "schedules" and "wakes".
 _JOB_AS_MESSAGE = """
     id AS message_id,
     CASE split_part(kind, ':', 1) WHEN 'event' THEN substr(kind, 7) WHEN 'external' THEN kind

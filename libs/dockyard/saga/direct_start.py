@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.core.context import ServiceContext, write_own_rows
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.errors import UnavailableError
@@ -98,7 +98,7 @@ class DirectStarter:
             "fingerprints": [request.fingerprint.stored for request in requests],
             "results": [StoredResult(instance.saga_id.encode()).encode() for instance in instances],
         }
-        inserted = set((await self._context.write_own_rows(START_SAGAS, values)).column())
+        inserted = set((await write_own_rows(self._context, START_SAGAS, values)).column())
         return [instance.saga_id in inserted for instance in instances]
 
 

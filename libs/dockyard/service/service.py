@@ -89,6 +89,7 @@ from dockyard.service.serve import (
     open_task_group,
 )
 from dockyard.timers.http_api import timer_router
+from dockyard.timers.schedules import Schedule, ScheduleHandler
 from dockyard.transaction import Transaction
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
 from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
@@ -475,6 +476,33 @@ class Service(Generic[S]):
             self._commands.append(command)
             self.resource(command.start)
             return command
+
+        return register
+
+    def schedule(
+        self, cron: str, *, timezone: str = "UTC", name: str = "", timeout_seconds: float | None = None
+    ) -> Callable[[ScheduleHandler], ScheduleHandler]:
+        """Declare `async def handler(tx, due_at)`, which takes effect once for each due time, on one of the replicas.
+
+        The runs follow one another. After an outage, each missed time runs in turn, so use `due_at` and not `tx.now`.
+        A run that keeps failing becomes a dead letter, and holds back the later ones.
+
+        Args:
+            cron: A cron expression, such as ``"0 3 * * *"``.
+            timezone: The IANA name of the zone of `cron` and `due_at`. A daily time that summer time skips runs right
+                after the change, and one that it repeats runs once.
+            name: Identifies the schedule across releases. Defaults to the function's name, with hyphens.
+            timeout_seconds: How long the handler may run. See `action`.
+
+        Raises:
+            ValueError: If `cron` or `timezone` is invalid, or an action, a command or a schedule has the same name.
+        """
+
+        def register(handler: ScheduleHandler) -> ScheduleHandler:
+            schedule = Schedule(handler, cron, timezone, name, timeout_seconds)
+            self._reserve_name(schedule.name)
+            self.resource(schedule.start)
+            return handler
 
         return register
 

@@ -1,11 +1,10 @@
-"""The jobs that fire timers.
+"""The jobs that fire timers and schedules.
 
 A timer takes effect once because its handler's transaction deletes it, and rolls back if it is already gone.
 """
 
-from collections.abc import Sequence
-from functools import partial
-from typing import Any
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
@@ -26,32 +25,52 @@ RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=1.0, delay_seconds_max=30.
 log = get_logger(__name__)
 
 
+class Firing(NamedTuple):
+    """One invocation of a handler for a job, with the `tx.id` that it gets and the change that finishes the job."""
+
+    handler: Callable[[Transaction, Any], Awaitable[object]]
+    argument: object
+    transaction_id: str
+    finish: JobReplacement
+
+
 def declare_timers(context: ServiceContext, command: TimerCommand[Any]) -> None:
     """Accept and fire the timers of a command. Call this at startup."""
-    executor = Executor(context, f"{command.name} (timer)", partial(_run_handler, command))
 
-    async def fire(timer: Job) -> None:
-        with use_context(restore_context(timer.traceparent)), child_span(f"timer {command.name}"):
-            await executor.submit(timer)
+    def prepare(timer: Job) -> Firing:
+        request = command.request_codec.receive(timer.data)
+        return Firing(command.function, request, timer.key, JobReplacement(timer.kind, timer.key, finishes=timer))
 
     context.get(Scheduler).commands[command.name] = command
-    context.get(JobQueue).declare(JobKind(KIND_PREFIX + command.name, fire, "timers", RETRY))
+    declare_firing(context, KIND_PREFIX + command.name, command.timeout_seconds, prepare)
 
 
-async def _run_handler(command: TimerCommand[Any], unit: UnitOfWork, timers: Sequence[Job]) -> list[None]:
-    (timer,) = timers
-    await begin_jobs(unit.connection, timers)
-    request = command.request_codec.receive(timer.data)
-    finish = partial(replace_job, unit, JobReplacement(timer.kind, timer.key, finishes=timer))
+def declare_firing(
+    context: ServiceContext, kind: str, timeout_seconds: float | None, prepare: Callable[[Job], Firing]
+) -> None:
+    """Declare a kind of job that calls a handler in a transaction. A rejection finishes the job without an effect."""
+    category, _, name = kind.partition(":")
 
-    async def invoke() -> None:
-        finish()  # Before the handler, which may schedule a successor.
-        await command.function(Transaction(unit, timer.key, command.name), request)
+    async def run_handler(unit: UnitOfWork, jobs: Sequence[Job]) -> list[None]:
+        await begin_jobs(unit.connection, jobs)
+        firing = prepare(jobs[0])
 
-    (refusal,) = await invoke_handlers(unit, [Invocation(command.name, invoke, command.timeout_seconds)])
-    if isinstance(refusal, RejectedError):
-        finish()
-        log.warning("timer rejected", extra={"command": command.name, "key": timer.key, "code": refusal.code})
-    elif isinstance(refusal, DockyardError):
-        raise refusal
-    return [None]
+        async def invoke() -> None:
+            replace_job(unit, firing.finish)  # Before the handler, which may schedule a successor.
+            await firing.handler(Transaction(unit, firing.transaction_id, name), firing.argument)
+
+        (refusal,) = await invoke_handlers(unit, [Invocation(name, invoke, timeout_seconds)])
+        if isinstance(refusal, RejectedError):
+            replace_job(unit, firing.finish)
+            log.warning("timer rejected", extra={"command": name, "key": firing.transaction_id, "code": refusal.code})
+        elif isinstance(refusal, DockyardError):
+            raise refusal
+        return [None]
+
+    executor = Executor(context, f"{name} ({category})", run_handler)
+
+    async def fire(job: Job) -> None:
+        with use_context(restore_context(job.traceparent)), child_span(f"{category} {name}"):
+            await executor.submit(job)
+
+    context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY))

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 from sqlalchemy import text
 
-from dockyard.core.context import SHORT_LOCK_TIMEOUT_SECONDS, ServiceContext
+from dockyard.core.context import SHORT_LOCK_TIMEOUT_SECONDS, ServiceContext, write_own_rows
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection, Rows
@@ -262,13 +262,13 @@ class CallWriter:
     async def _begin(self, calls: Sequence[UnfinishedCall]) -> list[bool]:
         values = {**_call_columns(calls), "attempted": [True] * len(calls)}
         try:
-            begun = set(map(tuple, await self._context.write_own_rows(BEGIN_NEW_CALLS, values)))
+            begun = set(map(tuple, await write_own_rows(self._context, BEGIN_NEW_CALLS, values)))
         except LockTimeoutError:  # Another transaction is claiming one of the keys, which must not delay the others.
             begun = set()
         return [call.command.step_key in begun for call in calls]
 
     async def _end(self, results: Sequence[tuple[ActionCommand, StoredResult]]) -> list[bool]:
-        rows = await self._context.write_own_rows(END_SIMPLE_CALLS, _result_columns(dict(results)))
+        rows = await write_own_rows(self._context, END_SIMPLE_CALLS, _result_columns(dict(results)))
         ended = _to_pending_answers(rows)
         return [command.key in ended for command, _ in results]
 
