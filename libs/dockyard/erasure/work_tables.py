@@ -94,7 +94,8 @@ async def erase_or_find(database: Database, table: WorkTable, types: Mapping[str
         if _erase(types[row.type], row.data, row.key, subject, is_json=table.is_json) is not None:
             if table.waits_for:
                 return table.waits_for.format(key=row.key)
-            await _overwrite(database, table, row.id, types[row.type], subject)
+            if not await _overwrite(database, table, row.id, types[row.type], subject):
+                return f"another search of the jobs of {row.key}, one of which may have left a successor"
     return ""
 
 
@@ -121,13 +122,14 @@ async def _find_candidates(
         values["after"] = rows[-1].id
 
 
-async def _overwrite(database: Database, table: WorkTable, row_id: int, payload_type: type, subject: str) -> None:
-    """Read a row again under its lock, because a handler or another subject's erasure may have changed it."""
+async def _overwrite(database: Database, table: WorkTable, row_id: int, payload_type: type, subject: str) -> bool:
+    """Erase a row under its lock, because another transaction may have changed it. Return False if it is gone."""
     lock = text(f"SELECT * FROM ({table.rows}) AS work WHERE id = :id FOR UPDATE")  # noqa: S608  (a constant)
     async with database.transaction() as connection:
-        for row in await connection.execute(lock, {"id": row_id}):
+        for row in (rows := await connection.execute(lock, {"id": row_id})):
             if (erased := _erase(payload_type, row.data, row.key, subject, is_json=table.is_json)) is not None:
                 await connection.execute(text(table.overwrite), {"id": row_id, "data": erased})
+    return bool(rows)
 
 
 def _erase(payload_type: type, data: bytes, key: str, subject: str, *, is_json: bool) -> bytes | None:

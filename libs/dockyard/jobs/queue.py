@@ -24,6 +24,7 @@ from dockyard.errors import (
     ROLLOUT_WAIT_SECONDS,
     HandlerTimeoutError,
     InDoubtError,
+    LockTimeoutError,
     UnavailableError,
     UnknownContractError,
 )
@@ -41,7 +42,7 @@ SUSPECT_INTERRUPTIONS = 2
 DEFAULT_RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=0.1, delay_seconds_max=30.0)
 POLL_INTERVAL_SECONDS = 0.75
 UNDECLARED_POLL_INTERVAL_SECONDS = 60.0
-# During an outage, a failed attempt keeps its slot for this long, which limits the rate of attempts.
+# During an outage, a failed call keeps its slot for this long, which limits the rate of attempts.
 OUTAGE_PAUSE_SECONDS = 1.0
 # Other jobs of a kind succeed if one has done so this recently, and the kind has recovered at least that long ago. A
 # dependency that is back from an outage may refuse much of the backlog at first.
@@ -221,11 +222,12 @@ class JobQueue:
 
     async def _claim(self, names: Collection[str], excluded: Sequence[int] = ()) -> list[Job]:
         states, claimed_at = [self._kinds[name] for name in names], self._clock.monotonic()
+        unstored = [*(failed.job for failed in self._failed), *(job for state in states for job in state.done)]
         values = {
             "kinds": list(names),
             "slots": [max(state.kind.concurrency_max - state.busy_slots, 0) for state in states],
             "leases": [state.kind.lease_seconds + self._context.settings.breakpoint_seconds for state in states],
-            "running": [*self._running, *(failed.job.id for failed in self._failed), *excluded],
+            "running": [*self._running, *(job.id for job in unstored), *excluded],
             "suspects": int(all(job.interruptions < SUSPECT_INTERRUPTIONS for job in self._running.values())),
         }
         async with self._context.database.read() as connection:
@@ -239,7 +241,8 @@ class JobQueue:
     async def _attempt_in_slot(self, job: Job) -> None:
         state = self._kinds[job.kind]
         try:
-            if await self._attempt(job) is FailureCause.OUTAGE and not self._has_recent_success(state):
+            is_outage = await self._attempt(job) is FailureCause.OUTAGE and not self._has_recent_success(state)
+            if is_outage and not state.kind.is_transactional:
                 self.wake()
                 await self._clock.sleep(OUTAGE_PAUSE_SECONDS)
         finally:
@@ -289,9 +292,10 @@ class JobQueue:
         """Delete the jobs that are done, and delay or park the failed ones. If this raises, the next poll does."""
         for state in self._kinds.values():
             if done := state.done[:]:
-                async with self._context.database.transaction() as connection:
-                    await table.finish_jobs(connection, done)
-                del state.done[: len(done)]
+                with suppress(LockTimeoutError):  # A locked key must not delay the other kinds.
+                    async with self._context.short_lock_database.transaction() as connection:
+                        await table.finish_jobs(connection, done)
+                    del state.done[: len(done)]
         if failed := self._failed[:]:
             await self._record_failures(failed)
             del self._failed[: len(failed)]

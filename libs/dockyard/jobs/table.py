@@ -37,7 +37,8 @@ APPEND = text(
     INSERT INTO dockyard.jobs (kind, key, data, attributes, traceparent, error, parked, due_at)
     SELECT CAST(:kind AS text), key, data, attributes::jsonb, traceparent, :error, :parked,
            CASE WHEN row_number() OVER (PARTITION BY key ORDER BY place) = 1
-                 AND NOT EXISTS (SELECT FROM dockyard.jobs WHERE (kind, key) = (:kind, new.key)) THEN now() END
+                 AND NOT EXISTS (SELECT FROM dockyard.jobs WHERE (kind, key) = (:kind, new.key) AND due_at IS NOT NULL)
+                THEN now() END
       FROM unnest(:keys, :data, :attributes, :traceparents) WITH ORDINALITY
            AS new (key, data, attributes, traceparent, place)
      ORDER BY place
@@ -54,11 +55,13 @@ LOCK_CURRENT = text(f"SELECT FROM dockyard.jobs WHERE {IS_CURRENT_SQL} FOR UPDAT
 DELETE_CURRENT = text(f"DELETE FROM dockyard.jobs WHERE {IS_CURRENT_SQL}").bindparams(  # noqa: S608
     *IDENTITY_PARAMETERS
 )
+# With an equality, the planner may walk the primary key past all jobs of another key.
 PROMOTE = text(
     """
     UPDATE dockyard.jobs SET due_at = now()
      WHERE due_at IS NULL AND id = ANY(ARRAY(
-           SELECT (SELECT id FROM dockyard.jobs WHERE (kind, key) = (:kind, ended.key) ORDER BY id LIMIT 1)
+           SELECT (SELECT CASE WHEN (kind, key) = (:kind, ended.key) THEN id END FROM dockyard.jobs
+                    WHERE (kind, key) >= (:kind, ended.key) ORDER BY kind, key, id LIMIT 1)
              FROM unnest(:keys) AS ended (key)))
     """
 ).bindparams(*text_arrays("keys"))

@@ -19,6 +19,7 @@ EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 
 # Statuses by which a server says that it did not process the request. Every other 5xx leaves the outcome in doubt.
 NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: OverloadedError, 503: UnavailableError}
+FILE_ERRORS = (FileNotFoundError, FileExistsError, IsADirectoryError, NotADirectoryError, PermissionError)
 # A longer request to wait is shortened to this.
 RETRY_AFTER_SECONDS_MAX = 3600.0
 # The codes whose retry-after hint is the caller's own guess.
@@ -51,7 +52,8 @@ def as_transient(error: BaseException) -> UnavailableError | InDoubtError | None
     if isinstance(error, ExceptionGroup):
         failures = [failure for inner in error.exceptions if (failure := as_transient(inner))]
         return max(failures, key=requested_wait_seconds) if len(failures) == len(error.exceptions) else None
-    return InDoubtError(str(error)) if isinstance(error, OSError) else as_failure(error)
+    is_network_error = isinstance(error, OSError) and not isinstance(error, FILE_ERRORS)
+    return InDoubtError(str(error)) if is_network_error else as_failure(error)
 
 
 def requested_wait_seconds(error: BaseException) -> float:

@@ -159,6 +159,8 @@ class SagaDriver:
             DockyardError: If the log could not be written.
         """
         self._restore()
+        for record in self._records:
+            self._pause(record.entry, (self._context.clock.now() - record.at).total_seconds())
         with self._trace.turn_span(self._token, self._stored.records, is_waiting=self._state.is_waiting):
             self._claim()
             await self._drive()
@@ -216,17 +218,22 @@ class SagaDriver:
         if (seconds := self._paused_until.get((step.name, operation), -math.inf) - clock.monotonic()) > 0:
             await clock.sleep(min(seconds, ABORT_CHECK_SECONDS))
             return
-        if instruction.delay_seconds > 0:
+        if self._paused_until.pop((step.name, operation), None) is None and instruction.delay_seconds > 0:
             jitter = _jitter_factor(self._instance.saga_id) if state.step_state(step.name).unreachable else 1
             await clock.sleep(instruction.delay_seconds * jitter)
         is_remote = not self._is_local(step, operation)
         with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
             entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
+        self._pause(entry)
         entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
-        if isinstance(entry, StepFailed | UndoFailed) and entry.wait_seconds:
-            self._paused_until[step.name, operation] = clock.monotonic() + entry.wait_seconds
         if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
             self._append(entry)
+
+    def _pause(self, entry: AnyLogEntry, age_seconds: float = 0.0) -> None:
+        """If an attempt was asked to wait, let that wait take the place of its step's next backoff."""
+        if isinstance(entry, StepFailed | UndoFailed) and entry.wait_seconds > age_seconds:
+            key = entry.step, Operation.DO if isinstance(entry, StepFailed) else Operation.UNDO
+            self._paused_until[key] = self._context.clock.monotonic() + entry.wait_seconds - age_seconds
 
     async def _attempt_and_save(self, instruction: ExecutorInstruction) -> None:
         await self._attempt(instruction)

@@ -29,7 +29,7 @@ An attempt that finds the participant unreachable never counts as a failure, so 
 that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
 `SagaPlan.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
 An attempt that only waited in the participant's queue does not count towards that limit either, for a bounded time.
-Nor does one that was answered with a request to wait. If that wait would outlast the bound, the step fails at once.
+Nor does one that was answered with a request to wait. If a long wait would outlast the bound, the step fails at once.
 
 A step with a condition or an item list is a gate: no step of its group, and no later one, is sent before the selection
 is durable. The functions here take the plan to which `dockyard.saga.selection` has applied the selections in the log.
@@ -365,8 +365,10 @@ def apply_outage_wait(saga: SagaPlan, state: SagaState, entry: AnyLogEntry, turn
     if not isinstance(entry, StepFailed) or state.phase is not SagaPhase.RUNNING:
         return entry
     if entry.wait_seconds:
-        seconds_max = max(saga.queue_wait_seconds, saga.outage_wait_seconds)
-        return replace(entry, awaits_recovery=turn_seconds + entry.wait_seconds < seconds_max)
+        if turn_seconds + entry.wait_seconds < max(saga.queue_wait_seconds, saga.outage_wait_seconds):
+            return replace(entry, awaits_recovery=True)
+        is_short = entry.wait_seconds <= saga.step(entry.step).retry.delay_seconds_max
+        return replace(entry, wait_seconds=0.0) if is_short else entry
     is_last = state.step_state(entry.step).unreachable_attempts + 1 >= saga.step(entry.step).retry.attempts_max
     awaits_turn = entry.kind is FaultKind.QUEUED and turn_seconds < saga.queue_wait_seconds
     awaits_recovery = is_last and turn_seconds < saga.outage_wait_seconds

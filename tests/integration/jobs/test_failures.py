@@ -9,12 +9,13 @@ from typing import Any
 
 import httpx
 import pytest
+from sqlalchemy import text
 
 from dockyard import InDoubtError, OverloadedError, Service, Topic, Transaction, UnavailableError
 from dockyard.errors import UnknownContractError
 from dockyard.jobs import queue
 from dockyard.jobs.queue import FAILURES_MAX, INTERRUPTIONS_MAX, JobQueue
-from dockyard.jobs.table import append_jobs
+from dockyard.jobs.table import append_jobs, promote_successors
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import to_job
 from tests.conftest import DatabaseFactory
@@ -27,6 +28,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 KINDS = {"timer": "timer:work", "event": "event:notes-notes", "delivery": "external:notes:work"}
 SELECT_STATE = "SELECT failures, parked FROM dockyard.jobs WHERE key = 'a'"
 SELECT_DELAY = "SELECT round(extract(epoch FROM due_at - failing_since))::int FROM dockyard.jobs"
+COUNT_READ_ROWS = text("SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'jobs'")
 OUTAGES = [
     UnavailableError("down"),
     InDoubtError("lost"),
@@ -35,7 +37,12 @@ OUTAGES = [
     ConnectionRefusedError(),
     ExceptionGroup("tasks", [UnavailableError("down"), ConnectionResetError()]),
 ]
-BUGS = [ValueError("a bug \0"), http_error(400), ExceptionGroup("tasks", [UnavailableError("down"), KeyError()])]
+BUGS = [
+    ValueError("a bug \0"),
+    FileNotFoundError(),
+    http_error(400),
+    ExceptionGroup("tasks", [UnavailableError("down"), KeyError()]),
+]
 
 
 @dataclass(frozen=True)
@@ -55,24 +62,30 @@ class Worker:
         self.kind, self.url, self.redis_url = kind, url, redis_url
         self.errors: dict[str, Exception] = {}
         self.hanging: set[str] = set()
+        self._stopping = asyncio.Event()
         self.begun: list[str] = []
         self.done: list[str] = []
 
     async def work(self, _: Any, note: Note) -> None:
         self.begun.append(note.key)
         if note.key in self.hanging:
-            await asyncio.Event().wait()
+            await self._stopping.wait()
+            raise UnavailableError("stopping")
         if note.key in self.errors:
             raise self.errors[note.key]
         self.done.append(note.key)
 
     @asynccontextmanager
     async def run(self, *, background_tasks: bool = False) -> AsyncIterator["Worker"]:
+        async def release() -> None:
+            self._stopping.set()
+
         service: Service[Any] = Service("notes")
+        service.resource(lambda context: context.drain_hooks.insert(0, release))
         self.command = service.command(name="work")(self.work)
         service.subscribe(NOTES, Note)(self.work)
         service.subscribe_external(NOTES, Note, name="work", timeout_seconds=WAIT_TIMEOUT_SECONDS)(self.work)
-        settings = {"redis_url": self.redis_url, "redis_namespace": NAMESPACE, "drain_seconds": 1, **LONG_TIMEOUTS}
+        settings = {"redis_url": self.redis_url, "redis_namespace": NAMESPACE, **LONG_TIMEOUTS}
         async with run_service(service, self.url, background_tasks=background_tasks, **settings) as self.running:
             yield self
 
@@ -213,3 +226,29 @@ async def test_jobs_that_no_release_runs_are_parked_after_the_rollout(worker: Wo
     await pass_time(worker.url, timedelta(hours=1))
     async with run_service(Service("notes"), worker.url, background_tasks=True):
         await until(lambda: worker.running.rows("SELECT FROM dockyard.jobs HAVING bool_and(parked)"))
+
+
+@pytest.mark.parametrize("stopped", ["delivery"], indirect=True)
+async def test_a_locked_key_delays_the_jobs_of_no_other_kind(worker: Worker) -> None:
+    await worker.add("a")
+    async with worker.running.locking(f"SELECT pg_advisory_xact_lock(hashtext('{KINDS['delivery']}'), hashtext('a'))"):
+        await worker.attempt()
+        worker.kind = "timer"
+        await worker.add("b")
+        assert (await worker.attempt(), worker.done) == ([(0, False)], ["a", "b"])
+    await worker.add("c")
+    assert (await worker.attempt(), worker.done) == ([], ["a", "b", "c"])
+
+
+@pytest.mark.parametrize("stopped", ["delivery"], indirect=True)
+async def test_the_backlog_of_one_key_is_not_read_for_another(worker: Worker) -> None:
+    kind = KINDS["delivery"]
+    await worker.running.rows(
+        "INSERT INTO dockyard.jobs (kind, key, due_at) SELECT $1, 'deep', NULL FROM generate_series(1, 20000)", kind
+    )
+    await worker.running.rows("ANALYZE dockyard.jobs")
+    async with worker.running.service.transaction() as tx:
+        for key in "aaz":
+            await worker._add(tx, key)
+        await promote_successors(tx.connection, kind, ["a", "gone"])
+        assert await tx.connection.scalar(COUNT_READ_ROWS) < 100

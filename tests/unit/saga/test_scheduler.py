@@ -12,7 +12,15 @@ import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.errors import ConflictError, DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    InDoubtError,
+    OverloadedError,
+    RateLimitedError,
+    RejectedError,
+    UnavailableError,
+)
 from dockyard.execution.executor import QUEUE_TIMEOUT
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import Saga, compile_saga
@@ -32,9 +40,11 @@ from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,
+    FaultKind,
     Resumed,
     Started,
     StepDone,
+    StepFailed,
     Suspended,
     TakenOver,
     UndoDecided,
@@ -463,6 +473,24 @@ async def test_a_step_fails_at_once_if_it_is_asked_to_wait_for_longer_than_its_h
         await advance_time(harness.clock, 1, tick_seconds=1)
         assert [state.outcome for _, state in harness.stopped] == ["compensated"]
         assert harness.shop.calls.count("o1 charge.do") == 1
+
+
+async def test_a_short_wait_beyond_the_limit_is_an_ordinary_failed_attempt() -> None:
+    saga = replace(CHECKOUT, queue_wait_seconds=0)
+    async with running_scheduler(sagas=[saga]) as harness:
+        harness.shop.errors["charge.do"] = RateLimitedError("slow down", retry_after_seconds=0.01)
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, 20, tick_seconds=1)
+        assert harness.shop.calls.count("o1 charge.do") == saga.step("charge").retry.attempts_max
+
+
+async def test_a_new_owner_obeys_a_logged_request_to_wait() -> None:
+    async with running_scheduler() as harness:
+        await harness.leave("o1", StepFailed("deduct", 1, FaultKind.UNAVAILABLE, "slow down", True, wait_seconds=300))
+        await advance_time(harness.clock, 290, tick_seconds=1)
+        assert harness.shop.calls == []
+        await advance_time(harness.clock, 20, tick_seconds=1)
+        assert [state.outcome for _, state in harness.stopped] == ["completed"]
 
 
 async def test_a_saga_is_aborted_while_it_obeys_a_request_to_wait() -> None:
