@@ -276,7 +276,7 @@ class JobQueue:
 
     def _note_failure(self, state: _KindState, job: Job, error: Exception) -> FailureCause:
         has_recovered = self._clock.monotonic() - state.recovered_at > RECOVERY_SECONDS
-        cause = _find_cause(error, others_succeed=has_recovered and self._has_recent_success(state))
+        cause = _find_cause(state.kind, error, others_succeed=has_recovered and self._has_recent_success(state))
         wait_seconds = requested_wait_seconds(error)
         decision = decide_retry(state.kind.retry, cause, job.failures, job.failing_seconds, wait_seconds)
         self._failed.append(failed := _FailedJob(job, _describe(error), decision))
@@ -341,8 +341,9 @@ def _to_job(claimed_at: float, attributes: str, *columns: Any) -> Job:
     return Job(*columns, attributes=msgspec.json.decode(attributes), claimed_at=claimed_at)
 
 
-def _find_cause(error: Exception, *, others_succeed: bool) -> FailureCause:
-    transient = as_transient(error)
+def _find_cause(kind: JobKind, error: Exception, *, others_succeed: bool) -> FailureCause:
+    # A handler must not call other services inside a transaction, so there a socket's error is its own.
+    transient = as_transient(error, uses_sockets=not kind.is_transactional)
     if transient is None or isinstance(transient, HandlerTimeoutError):
         return FailureCause.OWN
     if isinstance(transient, UnknownContractError):

@@ -25,7 +25,7 @@ RUNNING_LOCK_SQL = "(17495::bigint << 48) + id"
 IS_CURRENT_SQL = "id = ANY(:ids) AND (id, attempt) IN (SELECT * FROM unnest(:ids, :attempts))"
 IDENTITY_PARAMETERS = (*bigint_arrays("ids"), *integer_arrays("attempts"))
 
-# Orders the additions to a key against the removal of its first job, so that a key always has one job that is due.
+# Serialises the additions to a key with the removal of its first job, so that a key always has one job that is due.
 LOCK_KEYS = text(
     """
     SELECT pg_advisory_xact_lock(hashtext(:kind), hash)

@@ -47,13 +47,13 @@ def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError |
             return None
 
 
-def as_transient(error: BaseException) -> UnavailableError | InDoubtError | None:
-    """Extend `as_failure` to the errors of sockets, and to those of a handler's `TaskGroup` if all are transient."""
+def as_transient(error: BaseException, *, uses_sockets: bool = False) -> UnavailableError | InDoubtError | None:
+    """Extend `as_failure` to the errors of a `TaskGroup` if all are transient, and optionally to those of sockets."""
     if isinstance(error, ExceptionGroup):
-        failures = [failure for inner in error.exceptions if (failure := as_transient(inner))]
+        failures = [item for inner in error.exceptions if (item := as_transient(inner, uses_sockets=uses_sockets))]
         return max(failures, key=requested_wait_seconds) if len(failures) == len(error.exceptions) else None
-    is_network_error = isinstance(error, OSError) and not isinstance(error, FILE_ERRORS)
-    return InDoubtError(str(error)) if is_network_error else as_failure(error)
+    is_socket_error = uses_sockets and isinstance(error, OSError) and not isinstance(error, FILE_ERRORS)
+    return InDoubtError(str(error)) if is_socket_error else as_failure(error)
 
 
 def requested_wait_seconds(error: BaseException) -> float:
@@ -61,7 +61,7 @@ def requested_wait_seconds(error: BaseException) -> float:
 
     That is a 429, a `Retry-After`, or an error whose `retry_after_seconds` is above the default.
     """
-    failure = as_transient(error)
+    failure = as_transient(error, uses_sockets=True)
     if failure is None or failure.code in GUESSED_HINTS:
         return 0.0
     seconds = failure.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS

@@ -324,8 +324,7 @@ async def test_dead_letters_and_forced_actions_are_reported_as_warnings(database
         "shipping",
     }
     assert all(
-        warning.message.endswith("2 blocked in consumer group some-group: ValueError: first")
-        for warning in warnings[:-1]
+        warning.message.endswith("2 blocked in event:some-group: ValueError: first") for warning in warnings[:-1]
     )
 
 

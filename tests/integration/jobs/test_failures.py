@@ -34,8 +34,7 @@ OUTAGES = [
     InDoubtError("lost"),
     http_error(502),
     httpx.ReadError("lost"),
-    ConnectionRefusedError(),
-    ExceptionGroup("tasks", [UnavailableError("down"), ConnectionResetError()]),
+    ExceptionGroup("tasks", [UnavailableError("down"), httpx.ConnectError("refused")]),
 ]
 BUGS = [
     ValueError("a bug \0"),
@@ -142,6 +141,12 @@ async def test_an_outage_never_counts_and_slows_the_attempts_down(worker: Worker
         await pass_time(worker.url, timedelta(days=1))
     ((seconds,),) = await worker.running.rows(SELECT_DELAY)
     assert seconds >= timedelta(days=len(OUTAGES) - 1).total_seconds() + 5
+
+
+async def test_the_error_of_a_socket_counts_only_inside_a_transaction(worker: Worker) -> None:
+    worker.errors["a"] = ConnectionRefusedError()
+    await worker.add("a")
+    assert await worker.attempt() == [(int(worker.kind != "delivery"), False)]
 
 
 async def test_an_outage_of_one_job_counts_after_a_day(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -129,9 +129,9 @@ async def test_calls_are_bounded_hold_no_connection_and_continue_the_trace(syste
     service = system.declare(deliver, concurrency_max=3, timeout_seconds=600)
     async with system.run(service, database_pool_size=2) as running:
         with use_context(restore_context(f"00-{'a' * 32}-{'b' * 16}-01")):
-            await publish(running, a=[1], b=[1], c=[1], d=[1])
+            await publish(running, a=[1], b=[1], c=[1])
         await system.wait_for(a=[1], b=[1], c=[1])
-        await publish(running, a=[2])
+        await publish(running, a=[2], d=[1])
         await until(lambda: system.rows("SELECT FROM dockyard.jobs HAVING count(*) = 5"))
         await system.wait_for(a=[1], b=[1], c=[1])
         release.set()
