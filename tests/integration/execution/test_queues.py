@@ -142,13 +142,13 @@ async def test_default_timeout_of_a_step_covers_that_of_its_action(
 
 
 async def test_an_invocation_keeps_its_ordering_key_after_its_caller_is_cancelled(hotels_url: str) -> None:
-    service, gate = Service("hotels"), Gate()
+    service, gate, committed = Service("hotels"), Gate(), []
 
     @service.command(ordering_key=lambda rooms: rooms.hotel, timeout_seconds=LONG)
     async def update(tx: Transaction, rooms: Rooms) -> None:
         if rooms.free == 1:
             await gate.wait(tx, rooms)
-        await set_free(tx, rooms)
+        tx.after_commit(lambda: committed.append(rooms.free))
 
     async with run_service(service, hotels_url), asyncio.TaskGroup() as group:
         first = group.create_task(update(Rooms(free=1)))
@@ -159,7 +159,7 @@ async def test_an_invocation_keeps_its_ordering_key_after_its_caller_is_cancelle
         await update(Rooms("beta"))
         gate.opened.set()
 
-    assert await rows(hotels_url, "SELECT free FROM hotels WHERE name = 'alpha'") == [(2,)]
+    assert committed == [0, 0, 1, 2]
 
 
 async def test_sagas_whose_steps_have_the_same_name_do_not_share_a_queue(hotels_url: str) -> None:

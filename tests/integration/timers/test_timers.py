@@ -131,9 +131,9 @@ async def test_a_handler_that_outlasts_its_claim_does_not_run_twice(replica: Rep
     async with asyncio.TaskGroup() as group, run_service(second.service, running.url) as other:
         group.create_task(fire(running))
         await replica.entered.wait()
-        assert await fire(other) == 0
+        claimed = await fire(other)
         replica.released.set()
-    assert (second.calls, await sent(running.url)) == ({}, [("a", "gated")])
+    assert (claimed, second.calls, await sent(running.url)) == (0, {}, [("a", "gated")])
 
 
 @pytest.mark.parametrize("failpoint", ["reminders.commit.before", "reminders.commit.after"])
