@@ -159,6 +159,7 @@ async def test_saga_that_a_live_replica_runs_is_not_stranded(settings: ServiceSe
     async with Release(V1, V2).running(settings) as new, Release(V1).running(settings) as old:
         new.pause("book")
         await new.start()
+        await new.until_reached("book")  # Only then is the claim durable.
 
         assert await old.runtime.count_stranded_sagas() == 0
 
