@@ -229,6 +229,20 @@ def check_timedelta(name: str, value: object) -> None:
         raise TypeError(f"`{name}` must be a timedelta, such as `timedelta(seconds=60)`, not {value!r}")
 
 
+class ManualActionRequiredError(InDoubtError):
+    """An error for a call that the outside system keeps refusing, and that an operator must look into.
+
+    Unlike other kinds of `InDoubtError`, it never counts as an outage, so the call is parked after
+    `CALL_PARK_AFTER_SECONDS`. A `RejectedError` from a confirm, cancel or compensation is converted to this error.
+    """
+
+
+class NotRepeatableError(ManualActionRequiredError):
+    """An error for a call that must not be repeated without an operator, and is therefore parked at once."""
+
+    default_code = "call-parked"
+
+
 class PendingError(InDoubtError):
     """The answer of an external action whose outside system has accepted the request, and decides later.
 

@@ -7,7 +7,6 @@ from sqlalchemy import text
 from dockyard.audit.databases import Databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
 from dockyard.execution.postgres_barrier import may_be_purged_sql
-from dockyard.participant.external.call_table import IS_ACTIVE
 
 # A saga that has logged nothing for this long is stuck, for example because it keeps retrying one step.
 SAGA_IDLE_SECONDS_MAX = 600
@@ -75,7 +74,9 @@ SELECT_HOLDS = text(
       FROM dockyard.holds WHERE mode = 'reserve'
     """
 )
-COUNT_EXTERNAL_CALLS = text(f"SELECT count(*) FROM dockyard.external_calls WHERE {IS_ACTIVE}")  # noqa: S608
+COUNT_EXTERNAL_CALLS = text(
+    "SELECT count(*) FROM dockyard.jobs WHERE kind LIKE 'call:%' AND scheduled_at <= now() AND NOT parked"
+)
 COUNT_WAKES = text("SELECT count(*) FROM dockyard.jobs WHERE kind LIKE 'wake:%' AND NOT parked")
 SELECT_PREPARED = text(
     """
@@ -93,8 +94,9 @@ COUNT_WAITING_MESSAGES = text(
 )
 SELECT_DUE_TIMERS = text(
     """
-    SELECT substr(kind, 7) AS command, key, extract(epoch FROM now() - scheduled_at) AS overdue_seconds
-      FROM dockyard.jobs WHERE kind LIKE 'timer:%' AND scheduled_at <= now() AND NOT parked
+    SELECT split_part(kind, ':', 2) AS command, key, extract(epoch FROM now() - scheduled_at) AS overdue_seconds
+      FROM dockyard.jobs
+     WHERE (kind LIKE 'timer:%' OR kind LIKE 'schedule:%') AND scheduled_at <= now() AND NOT parked
     """
 )
 SELECT_PUBLISHED = text("SELECT stream, consumed_up_to, last_number FROM dockyard.outbox_streams")
@@ -105,10 +107,9 @@ COUNT_LAGGING_PROJECTIONS = text(
 SELECT_QUARANTINED = text("SELECT projection, stream_id, reason FROM dockyard.quarantined_streams")
 SELECT_DEAD_LETTERS = text(
     """
-    SELECT kind, key AS subject, count(*) AS blocked, (array_agg(error ORDER BY id))[1] AS error
+    SELECT kind, coalesce(min(attributes->>'subject'), key) AS subject, count(*) AS blocked,
+           (array_agg(error ORDER BY id))[1] AS error
       FROM dockyard.jobs GROUP BY kind, key HAVING bool_or(parked)
-    UNION ALL SELECT 'external calls', transaction_id, 1, step || ': ' || error
-                FROM dockyard.external_calls WHERE parked
     """
 )
 SELECT_FORCED_ACTIONS = text(

@@ -11,7 +11,7 @@ from dockyard.core.context import ServiceContext
 from dockyard.db.connection import Connection
 from dockyard.erasure import older_data, work_tables
 from dockyard.erasure.contract import ErasureRequest, ErasureResult
-from dockyard.errors import PendingError, RejectedError, UnavailableError
+from dockyard.errors import ManualActionRequiredError, PendingError, RejectedError, UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.loading import restore
 from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
@@ -19,7 +19,6 @@ from dockyard.eventsourcing.store import PostgresEventStore
 from dockyard.eventsourcing.watching import RECENT_SECONDS
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import Invocation, run_handler
-from dockyard.participant.external.functions import ManualActionRequiredError
 from dockyard.personal_data import marked_fields, marked_keys
 from dockyard.runtime.failpoints import failpoint
 from dockyard.telemetry.logs import get_logger

@@ -21,6 +21,7 @@ from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.eventsourcing.tracking import Listeners
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.execution.watchdog import Invocation, Watchdog
+from dockyard.jobs.suspects import Suspects
 
 EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
 BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
@@ -138,6 +139,7 @@ class Projection:
             self._apply,
             context.clock,
             lambda: context.membership.is_leader(self.name),
+            guard=context.get(Suspects).guard,
         )
 
     async def _apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:

@@ -2,7 +2,8 @@
 
 The read model and its position in the event store are committed together. An event that cannot be applied blocks only
 its own stream, which is quarantined. Quarantined streams are retried with exponential backoff, and whenever a replica
-starts, because a new version may contain a fix. See docs/patterns.md.
+starts, because a new version may contain a fix. A stream that keeps killing the process stays quarantined until the
+projection is rebuilt. See docs/patterns.md.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -18,13 +19,15 @@ from dockyard.db.errors import DATABASE_ERRORS, sqlstate, translate_errors
 from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.telemetry.logs import get_logger
 
 # One transaction applies at most this many events.
 BATCH_SIZE_MAX = 500
-# Upper limit of a quarantined stream's retry delay, which starts at one second and doubles.
-RETRY_DELAY_SECONDS_MAX = 3600.0
+# A quarantined stream is retried without a limit.
+RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=3600.0)
 # Maximum number of quarantined streams retried in one transaction.
 RETRY_BATCH_SIZE_MAX = 20
 REASON_LENGTH_MAX = 500
@@ -55,16 +58,15 @@ ADVANCE_CHECKPOINT = """
     RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
                      WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
 """
-QUARANTINE_STREAM = f"""
-    INSERT INTO {{prefix}}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
-    VALUES (:name, :stream_id, :reason, :from_position, now() + interval '1 second')
+QUARANTINE_STREAM = """
+    INSERT INTO {prefix}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
+    VALUES (:name, :stream_id, :reason, :from_position, now() + make_interval(secs => :delay_seconds))
     ON CONFLICT (projection, stream_id) DO UPDATE
-       SET reason = excluded.reason, attempts = earlier.attempts + 1,
-           retry_at = now() + make_interval(secs => least(2.0 ^ least(earlier.attempts, 30), {RETRY_DELAY_SECONDS_MAX}))
-"""  # noqa: S608
+       SET reason = excluded.reason, attempts = earlier.attempts + 1, retry_at = excluded.retry_at
+"""
 SELECT_DUE = """
-    SELECT stream_id, from_position FROM {prefix}quarantined_streams WHERE projection = :name AND retry_at <= now()
-     ORDER BY retry_at LIMIT :limit
+    SELECT stream_id, from_position, attempts FROM {prefix}quarantined_streams
+     WHERE projection = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit
 """
 MARK_ALL_DUE = "UPDATE {prefix}quarantined_streams SET retry_at = now() WHERE projection = :name"
 RELEASE_STREAM = "DELETE FROM {prefix}quarantined_streams WHERE projection = :name AND stream_id = :stream_id"
@@ -92,7 +94,8 @@ class QuarantineStats:
 class ProjectionUpdater:
     """An updater that applies batches of stored events to one read model and saves the position it has reached.
 
-    A failure delays one event stream or the whole read model, but no event is ever skipped.
+    A failure delays one event stream or the whole read model, but no event is ever skipped. With a `guard`, the first
+    batch is applied stream by stream, because one of its streams may have killed the previous process.
     """
 
     def __init__(
@@ -102,12 +105,15 @@ class ProjectionUpdater:
         stream_types: Collection[str],
         apply: ProjectionHandler,
         prefix: str = LIVE_PREFIX,
+        *,
+        guard: AttemptGuard | None = None,
     ) -> None:
         self._statement = partial(with_prefix, prefix=prefix)
         self._database = database
         self._stream_types = stream_types
         self._name = name
         self._apply = apply
+        self._guard = guard
         self._is_first_batch = True
         # The errors of streams whose handler has ended its transaction, as a timeout does. The next one records them.
         self._unrecorded: dict[str, Exception] = {}
@@ -128,8 +134,9 @@ class ProjectionUpdater:
 
         An error caused by one event sets its stream aside (quarantine) for a later retry. All other errors propagate.
         """
+        is_per_stream = self._unrecorded or (self._is_first_batch and self._guard)
         try:
-            page, quarantine = await self._advance(self._apply_per_stream if self._unrecorded else self._apply)
+            page, quarantine = await self._advance(self._apply_per_stream if is_per_stream else self._apply)
         except Exception as error:
             if not _is_poison_event_error(error):
                 raise
@@ -195,10 +202,10 @@ class ProjectionUpdater:
             due = await connection.execute(
                 self._statement(SELECT_DUE), {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX}
             )
-            for stream_id, from_position in due:
+            for stream_id, from_position, attempts in due:
                 events = await self._load_stream(connection, stream_id)
                 unapplied = [event for event in events if from_position <= event.position <= position]
-                if not unapplied or await self._apply_or_quarantine(connection, stream_id, unapplied):
+                if not unapplied or await self._apply_or_quarantine(connection, stream_id, unapplied, attempts):
                     await connection.execute(
                         self._statement(RELEASE_STREAM), {"name": self._name, "stream_id": stream_id}
                     )
@@ -215,7 +222,9 @@ class ProjectionUpdater:
             events += (await PostgresEventStore(connection).load(stream_type, [stream_id])).get(stream_id, ())
         return sorted(events, key=lambda event: event.position)
 
-    async def _apply_or_quarantine(self, connection: Connection, stream_id: str, events: Sequence[StoredEvent]) -> bool:
+    async def _apply_or_quarantine(
+        self, connection: Connection, stream_id: str, events: Sequence[StoredEvent], failures: int = 0
+    ) -> bool:
         """Apply one event stream's events to the read model; on failure, set the stream aside and return False."""
         error = self._unrecorded.get(stream_id) or await self._try_stream(connection, stream_id, events)
         if error is not None:
@@ -223,16 +232,18 @@ class ProjectionUpdater:
             log.error("projection quarantined a stream", extra=extra, exc_info=error)
             reason = to_safe_text(describe_exception(error), REASON_LENGTH_MAX)
             params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
-            await connection.execute(self._statement(QUARANTINE_STREAM), {"name": self._name, **params})
+            values = {**params, "name": self._name, "delay_seconds": RETRY.delay_seconds(failures + 2)}
+            await connection.execute(self._statement(QUARANTINE_STREAM), values)
         return error is None
 
     async def _try_stream(
         self, connection: Connection, stream_id: str, events: Sequence[StoredEvent]
     ) -> Exception | None:
         """Apply one stream's events in a savepoint, and return the error if they have caused one."""
+        work = f"projection {self._name}, stream {stream_id}, position {events[0].position}"
         try:
             with translate_errors(self._database.name):
-                async with connection.savepoint():
+                async with (self._guard or UNGUARDED)(work), connection.savepoint():
                     await self._apply(connection, events)
                     await connection.run(CHECK_CONSTRAINTS)
         except Exception as error:

@@ -14,6 +14,7 @@ from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.eventsourcing.position import START_POSITION, invalid_position_error
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
+from dockyard.jobs.suspects import AttemptGuard
 from dockyard.runtime import lag_registry, progress
 from dockyard.runtime.clock import Clock, fail_on_stray_cancellation, wait_for_event
 from dockyard.telemetry import metrics, names
@@ -86,6 +87,8 @@ class Projector:
         apply: ProjectionHandler,
         clock: Clock,
         is_leader: Callable[[], bool] = lambda: True,
+        *,
+        guard: AttemptGuard | None = None,
     ) -> None:
         self._database = database
         self._name = name
@@ -96,7 +99,7 @@ class Projector:
         # Number of requests that are waiting in `wait_for`.
         self._waiter_count = 0
         self._position_changed = asyncio.Condition()
-        self._updater = ProjectionUpdater(database, name, stream_types, _with_tracing(name, apply))
+        self._updater = ProjectionUpdater(database, name, stream_types, _with_tracing(name, apply), guard=guard)
         self._is_idle = False
         self._lag = LagTracker(clock.monotonic())
         self.position = START_POSITION

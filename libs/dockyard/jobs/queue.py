@@ -2,13 +2,13 @@
 
 A claim moves a job's due time to the end of a lease, and counts the attempt as open. So a crash needs no clean-up, and
 is not forgotten: a job with two interrupted attempts is a suspect, of which a replica runs one at a time, and after
-five it is parked.
+five it is parked. Later claims renew the leases of the jobs that are still running.
 """
 
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -25,23 +25,39 @@ from dockyard.errors import (
     HandlerTimeoutError,
     InDoubtError,
     LockTimeoutError,
+    ManualActionRequiredError,
+    NotRepeatableError,
     UnavailableError,
     UnknownContractError,
 )
 from dockyard.jobs import table
-from dockyard.jobs.retry_rule import FailureCause, RetryDecision, RetryPolicy, decide_retry
+from dockyard.jobs.retry_rule import (
+    INTERRUPTIONS_MAX,
+    SUSPECT_INTERRUPTIONS,
+    UNCOUNTED_SECONDS,
+    FailedAttempt,
+    FailureCause,
+    InterruptedTooOftenError,
+    Patience,
+    RetryDecision,
+    RetryPolicy,
+    decide_retry,
+)
+from dockyard.jobs.suspects import Suspects
 from dockyard.jobs.table import IDENTITY_PARAMETERS, IS_CURRENT_SQL, RUNNING_LOCK_SQL, Job, JobSupersededError
 from dockyard.payloads import describe_exception, to_safe_text
-from dockyard.resilience.failure_classification import as_transient, requested_wait_seconds
+from dockyard.resilience.failure_classification import as_transient, describe_without_text, requested_wait_seconds
 from dockyard.runtime.background_tasks import retry_forever
 from dockyard.runtime.clock import wait_for_event
 from dockyard.telemetry.logs import get_logger
 
-FAILURES_MAX = INTERRUPTIONS_MAX = 5
-SUSPECT_INTERRUPTIONS = 2
+FAILURES_MAX = 5
 DEFAULT_RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=0.1, delay_seconds_max=30.0)
 POLL_INTERVAL_SECONDS = 0.75
-UNDECLARED_POLL_INTERVAL_SECONDS = 60.0
+# How often the worker parks the jobs of unknown kinds, and adds the missing jobs of recurring kinds.
+UPKEEP_INTERVAL_SECONDS = 60.0
+# A running job's lease is renewed when it ends within `RENEWAL_SECONDS`.
+LEASE_SECONDS_MIN, RENEWAL_SECONDS = 3.0, 2.0
 # During an outage, a failed call keeps its slot for this long, which limits the rate of attempts.
 OUTAGE_PAUSE_SECONDS = 1.0
 # Other jobs of a kind succeed if one has done so this recently, and the kind has recovered at least that long ago. A
@@ -49,7 +65,7 @@ OUTAGE_PAUSE_SECONDS = 1.0
 RECENT_SUCCESS_SECONDS, RECOVERY_SECONDS = 30.0, 3600.0
 
 # If a job's transaction has outlasted its lease and still runs, this only renews the lease.
-_IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:running)"
+_IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
 CLAIM = text(
     f"""
     WITH wanted AS (
@@ -62,9 +78,13 @@ CLAIM = text(
     ), suspect AS MATERIALIZED (
         SELECT id FROM dockyard.jobs WHERE kind = ANY(:kinds) AND {_IS_DUE} AND open_attempts >= {SUSPECT_INTERRUPTIONS}
          ORDER BY due_at LIMIT :suspects FOR UPDATE SKIP LOCKED
+    ), running AS MATERIALIZED (
+        SELECT id FROM dockyard.jobs WHERE {IS_CURRENT_SQL} AND due_at < now() + interval '{RENEWAL_SECONDS} s'
+           FOR UPDATE SKIP LOCKED
     ), picked AS MATERIALIZED (
         SELECT id, pg_try_advisory_xact_lock({RUNNING_LOCK_SQL}) AS is_free
           FROM (TABLE ordinary UNION ALL TABLE suspect) AS due
+        UNION ALL SELECT id, false FROM running
     )
     UPDATE dockyard.jobs
        SET due_at = now() + make_interval(secs => lease_seconds), attempt = attempt + is_free::int,
@@ -74,13 +94,22 @@ CLAIM = text(
     RETURNING is_free, attributes::text, jobs.id, attempt, jobs.kind, key, data, traceparent,
               open_attempts - 1, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0)
     """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("kinds"), *integer_arrays("slots"), *double_arrays("leases"), *bigint_arrays("running"))
-# A job that another transaction has locked is being replaced, cancelled or erased, which also ends its attempt.
+).bindparams(
+    *text_arrays("kinds"),
+    *integer_arrays("slots"),
+    *double_arrays("leases"),
+    *bigint_arrays("excluded"),
+    *IDENTITY_PARAMETERS,
+)
+# A job that another transaction has locked is being replaced, cancelled or erased, which also ends its attempt. A job
+# without an error has asked to run again.
 RECORD_FAILURES = text(
     f"""
     UPDATE dockyard.jobs
-       SET open_attempts = 0, failures = failures + counts::int, parked = parks, error = failed.error,
-           failing_since = coalesce(failing_since, now()), due_at = now() + make_interval(secs => delay_seconds)
+       SET open_attempts = 0, parked = parks, error = failed.error, due_at = now() + delay_seconds * interval '1 s',
+           failures = CASE failed.error WHEN '' THEN 0 ELSE failures + counts::int END,
+           failing_since = CASE WHEN failed.error <> '' THEN coalesce(failing_since, now()) END,
+           scheduled_at = CASE failed.error WHEN '' THEN now() + delay_seconds * interval '1 s' ELSE scheduled_at END
       FROM unnest(:ids, :errors, :counts, :delays, :parks) AS failed (failed_id, error, counts, delay_seconds, parks)
      WHERE id = failed_id
        AND id = ANY(ARRAY(SELECT id FROM dockyard.jobs WHERE {IS_CURRENT_SQL} FOR UPDATE SKIP LOCKED))
@@ -128,23 +157,28 @@ class JobKind:
 
     Attributes:
         name: The category, a colon and a name, such as `timer:remind`.
-        run: Makes one attempt. If it raises, the job is retried or parked.
+        run: Makes one attempt. If it raises, the job is retried or parked. If it returns a number, the job runs again
+            after that many seconds.
         component: The label of the kind's backlog in the metrics.
         retry: The limits of the attempts and the delays.
         is_transactional: True if `run` begins and finishes the job in a transaction, with its effect. Otherwise the job
-            is finished after `run` has returned, which must be within the lease.
+            is finished after `run` has returned.
         lease_seconds: For how long other replicas leave a claimed job alone, also after a crash. The default exceeds
             the time for which a handler may wait for its turn, so that such a wait does not look like a crash.
         concurrency_max: For each replica, so that a kind that hangs leaves connections for the others.
+        park_after_seconds: A job is not parked for its failures before it has been failing this long.
+        ensure_job: For a recurring kind, adds its job if that is missing. It is called at startup and every minute.
     """
 
     name: str
-    run: Callable[[Job], Awaitable[None]]
+    run: Callable[[Job], Awaitable[float | None]]
     component: str
     retry: RetryPolicy = DEFAULT_RETRY
     is_transactional: bool = True
     lease_seconds: float = 8.0
     concurrency_max: int = 6
+    park_after_seconds: float = 0.0
+    ensure_job: Callable[[], Awaitable[object]] | None = None
 
 
 @dataclass(slots=True)
@@ -176,6 +210,8 @@ class JobQueue:
         self._running: dict[int, Job] = {}
         self._failed: list[_FailedJob] = []
         self._wakeup = asyncio.Event()
+        self._upkeep_at = -math.inf
+        self._suspects_turn = context.get(Suspects).turn
         context.add_task(self.run)
         context.on_drain(self._drain)
 
@@ -215,6 +251,11 @@ class JobQueue:
     async def _poll(self, tasks: asyncio.TaskGroup) -> None:
         self._wakeup.clear()
         await self._store_results()
+        if self._clock.monotonic() >= self._upkeep_at:
+            for ensure_job in filter(None, (state.kind.ensure_job for state in self._kinds.values())):
+                with suppress(LockTimeoutError):
+                    await ensure_job()
+            self._upkeep_at = self._clock.monotonic() + UPKEEP_INTERVAL_SECONDS
         for job in await self._claim(self._kinds):
             self._kinds[job.kind].busy_slots += 1
             tasks.create_task(self._attempt_in_slot(job))
@@ -223,12 +264,14 @@ class JobQueue:
     async def _claim(self, names: Collection[str], excluded: Sequence[int] = ()) -> list[Job]:
         states, claimed_at = [self._kinds[name] for name in names], self._clock.monotonic()
         unstored = [*(failed.job for failed in self._failed), *(job for state in states for job in state.done)]
+        has_suspect = any(job.interruptions >= SUSPECT_INTERRUPTIONS for job in self._running.values())
         values = {
+            **table.identify(list(self._running.values())),
             "kinds": list(names),
             "slots": [max(state.kind.concurrency_max - state.busy_slots, 0) for state in states],
             "leases": [state.kind.lease_seconds + self._context.settings.breakpoint_seconds for state in states],
-            "running": [*self._running, *(job.id for job in unstored), *excluded],
-            "suspects": int(all(job.interruptions < SUSPECT_INTERRUPTIONS for job in self._running.values())),
+            "excluded": [*self._running, *(job.id for job in unstored), *excluded],
+            "suspects": int(not has_suspect and not self._suspects_turn.locked()),
         }
         async with self._context.database.read() as connection:
             rows = await connection.execute(CLAIM, values)
@@ -252,21 +295,24 @@ class JobQueue:
     async def _attempt(self, job: Job) -> FailureCause | None:
         """Run a job, note its result for `_store_results`, and return the cause if it has failed."""
         state, cause = self._kinds[job.kind], None
-        if job.interruptions >= INTERRUPTIONS_MAX:
-            error = f"the process ended during each of {job.interruptions} attempts, perhaps for lack of memory"
-            self._failed.append(_FailedJob(job, error, RetryDecision(counts=False, delay_seconds=0, parks=True)))
-            cause = FailureCause.OWN
-        else:
-            try:
-                with suppress(JobSupersededError):
-                    await state.kind.run(job)
-                    self._note_success(state, job)
-            except Exception as error:  # noqa: BLE001  # Any error of a handler is stored with its job.
-                cause = self._note_failure(state, job, error)
+        try:
+            with suppress(JobSupersededError):
+                self._note_success(state, job, await self._run(state.kind, job))
+        except Exception as error:  # noqa: BLE001  # Any error of a handler is stored with its job.
+            cause = self._note_failure(state, job, error)
         del self._running[job.id]  # If the task is cancelled, `_drain` needs the entry.
         return cause
 
-    def _note_success(self, state: _KindState, job: Job) -> None:
+    async def _run(self, kind: JobKind, job: Job) -> float | None:
+        if job.interruptions >= INTERRUPTIONS_MAX:
+            raise InterruptedTooOftenError("the job")
+        async with self._suspects_turn if job.interruptions >= SUSPECT_INTERRUPTIONS else nullcontext():
+            return await kind.run(job)
+
+    def _note_success(self, state: _KindState, job: Job, again_seconds: float | None) -> None:
+        if again_seconds is not None:
+            self._failed.append(_FailedJob(job, "", RetryDecision(False, again_seconds, parks=False)))
+            return
         now = self._clock.monotonic()
         if now - state.succeeded_at > RECOVERY_SECONDS:
             state.recovered_at = now
@@ -277,11 +323,11 @@ class JobQueue:
     def _note_failure(self, state: _KindState, job: Job, error: Exception) -> FailureCause:
         has_recovered = self._clock.monotonic() - state.recovered_at > RECOVERY_SECONDS
         cause = _find_cause(state.kind, error, others_succeed=has_recovered and self._has_recent_success(state))
-        wait_seconds = requested_wait_seconds(error)
-        decision = decide_retry(state.kind.retry, cause, job.failures, job.failing_seconds, wait_seconds)
+        attempt = FailedAttempt(cause, job.failures, job.failing_seconds, requested_wait_seconds(error))
+        decision = decide_retry(state.kind.retry, Patience(UNCOUNTED_SECONDS, state.kind.park_after_seconds), attempt)
         self._failed.append(failed := _FailedJob(job, _describe(error), decision))
         if decision.counts or not job.failing_seconds:
-            shows_stack = cause is FailureCause.OWN and not isinstance(error, httpx.HTTPStatusError)
+            shows_stack = cause is FailureCause.OWN and not isinstance(error, httpx.HTTPStatusError | InDoubtError)
             log.warning("job failed", extra=_log_fields(failed), exc_info=error if shows_stack else None)
         return cause
 
@@ -312,7 +358,7 @@ class JobQueue:
         for item in failed:
             if item.decision.parks and item.job.id in recorded:
                 log.error("job became a dead letter", extra=_log_fields(item))
-            elif item.decision.delay_seconds < POLL_INTERVAL_SECONDS:
+            elif item.decision.delay_seconds < 2 * POLL_INTERVAL_SECONDS:
                 asyncio.get_running_loop().call_later(item.decision.delay_seconds, self.wake)
 
     async def _drain(self) -> None:
@@ -334,7 +380,7 @@ class JobQueue:
             with suppress(UnavailableError):
                 async with database.read() as connection:
                     await connection.execute(PARK_UNDECLARED, values)
-            await self._clock.sleep(UNDECLARED_POLL_INTERVAL_SECONDS)
+            await self._clock.sleep(UPKEEP_INTERVAL_SECONDS)
 
 
 def _to_job(claimed_at: float, attributes: str, *columns: Any) -> Job:
@@ -344,9 +390,11 @@ def _to_job(claimed_at: float, attributes: str, *columns: Any) -> Job:
 def _find_cause(kind: JobKind, error: Exception, *, others_succeed: bool) -> FailureCause:
     # A handler must not call other services inside a transaction, so there a socket's error is its own.
     transient = as_transient(error, uses_sockets=not kind.is_transactional)
-    if transient is None or isinstance(transient, HandlerTimeoutError):
+    if isinstance(error, InterruptedTooOftenError | NotRepeatableError):
+        return FailureCause.FINAL
+    if transient is None or isinstance(transient, HandlerTimeoutError | ManualActionRequiredError):
         return FailureCause.OWN
-    if isinstance(transient, UnknownContractError):
+    if transient.code == UnknownContractError.default_code:
         return FailureCause.ROLLOUT
     if requested_wait_seconds(transient):
         return FailureCause.THROTTLED
@@ -354,9 +402,10 @@ def _find_cause(kind: JobKind, error: Exception, *, others_succeed: bool) -> Fai
 
 
 def _describe(error: Exception) -> str:
-    if isinstance(error, httpx.HTTPStatusError):  # Its text has the URL, which may have a secret.
-        return f"the outside system responded with {error.response.status_code}"
-    return to_safe_text(describe_exception(error), table.ERROR_LENGTH_MAX)
+    if isinstance(error, httpx.HTTPStatusError):
+        return describe_without_text(error)
+    description = f"{error.code}: {error.message}" if isinstance(error, InDoubtError) else describe_exception(error)
+    return to_safe_text(description, table.ERROR_LENGTH_MAX)
 
 
 def _log_fields(failed: _FailedJob) -> dict[str, object]:

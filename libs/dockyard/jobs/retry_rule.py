@@ -1,6 +1,7 @@
 """The pure rule that decides what follows a failed attempt: when to retry, whether it counts, and when to park."""
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 
@@ -8,6 +9,15 @@ from dockyard.errors import ROLLOUT_WAIT_SECONDS
 
 # For how long work may be throttled, or be the only one whose dependency is down, before its failures count.
 OUTAGE_SECONDS_MAX = 86_400.0
+# Work whose process has ended during this many attempts in a row is a suspect, and then it is parked.
+SUSPECT_INTERRUPTIONS, INTERRUPTIONS_MAX = 2, 5
+
+
+class InterruptedTooOftenError(Exception):
+    """An error that takes the place of an attempt of work that keeps killing its process."""
+
+    def __init__(self, work: str) -> None:
+        super().__init__(f"the process ended during {INTERRUPTIONS_MAX} attempts of {work}, perhaps for lack of memory")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +47,7 @@ class FailureCause(Enum):
 
     Attributes:
         OWN: The work's own fault, such as a bug, a handler's timeout, or a refusal.
+        FINAL: The work must not be attempted again without an operator.
         OUTAGE: A dependency is unavailable, and no other work of this kind succeeds either.
         PARTIAL_OUTAGE: A dependency is unavailable, although other work of this kind succeeds.
         THROTTLED: A dependency has asked its caller to wait.
@@ -44,20 +55,50 @@ class FailureCause(Enum):
     """
 
     OWN = auto()
+    FINAL = auto()
     OUTAGE = auto()
     PARTIAL_OUTAGE = auto()
     THROTTLED = auto()
     ROLLOUT = auto()
 
 
-# An attempt counts if the work has been failing for at least this long.
+@dataclass(frozen=True, slots=True)
+class Patience:
+    """The times for which work may fail before its failures have consequences.
+
+    Attributes:
+        uncounted_seconds: A failure counts once the work has been failing this long. Other causes count at once.
+        park_after_seconds: The work is not parked before it has been failing this long.
+    """
+
+    uncounted_seconds: Mapping[FailureCause, float]
+    park_after_seconds: float = 0.0
+
+
+# For work that no client waits for.
 UNCOUNTED_SECONDS = {
-    FailureCause.OWN: 0.0,
     FailureCause.OUTAGE: math.inf,
     FailureCause.PARTIAL_OUTAGE: OUTAGE_SECONDS_MAX,
     FailureCause.THROTTLED: OUTAGE_SECONDS_MAX,
     FailureCause.ROLLOUT: ROLLOUT_WAIT_SECONDS,
 }
+
+
+@dataclass(frozen=True, slots=True)
+class FailedAttempt:
+    """An attempt that has just failed, and the failures before it.
+
+    Attributes:
+        cause: Why it has failed.
+        failures: The earlier attempts that have counted.
+        failing_seconds: The time since the first of the failed attempts.
+        wait_seconds: The delay that a dependency has asked for. It may exceed the policy's longest.
+    """
+
+    cause: FailureCause
+    failures: int
+    failing_seconds: float
+    wait_seconds: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,21 +110,16 @@ class RetryDecision:
     parks: bool
 
 
-def decide_retry(
-    policy: RetryPolicy, cause: FailureCause, failures: int, failing_seconds: float, wait_seconds: float = 0.0
-) -> RetryDecision:
-    """Decide what follows a failed attempt.
+def decide_retry(policy: RetryPolicy, patience: Patience, attempt: FailedAttempt) -> RetryDecision:
+    """Decide what follows a failed attempt of a job or a saga's step.
 
-    The delay doubles with each attempt that counts. Otherwise it is half the time for which the work has been failing.
-
-    Args:
-        policy: The limits of the attempts and the delays.
-        cause: Why the attempt has failed.
-        failures: The earlier attempts that have counted.
-        failing_seconds: The time since the first of the failed attempts.
-        wait_seconds: The delay that a dependency has asked for. It may exceed the policy's longest.
+    The delay doubles with each attempt that counts, and is at least half the time for which the work has been failing.
     """
-    counts = failing_seconds >= UNCOUNTED_SECONDS[cause]
-    outage_seconds = min(policy.first_delay_seconds + failing_seconds / 2, policy.delay_seconds_max)
-    backoff_seconds = policy.delay_seconds(failures + 2) if counts else outage_seconds
-    return RetryDecision(counts, max(backoff_seconds, wait_seconds), counts and failures + 1 >= policy.attempts_max)
+    counts = attempt.failing_seconds >= patience.uncounted_seconds.get(attempt.cause, 0.0)
+    backoff_seconds = policy.delay_seconds(attempt.failures + 2) if counts else 0.0
+    outage_seconds = min(policy.first_delay_seconds + attempt.failing_seconds / 2, policy.delay_seconds_max)
+    is_exhausted = counts and attempt.failures + 1 >= policy.attempts_max
+    parks = attempt.cause is FailureCause.FINAL or (
+        is_exhausted and attempt.failing_seconds >= patience.park_after_seconds
+    )
+    return RetryDecision(counts, max(backoff_seconds, outage_seconds, attempt.wait_seconds), parks)

@@ -24,6 +24,8 @@ RUNNING_LOCK_SQL = "(17495::bigint << 48) + id"
 # True for the jobs with the given ids whose attempts are still the given ones.
 IS_CURRENT_SQL = "id = ANY(:ids) AND (id, attempt) IN (SELECT * FROM unnest(:ids, :attempts))"
 IDENTITY_PARAMETERS = (*bigint_arrays("ids"), *integer_arrays("attempts"))
+# The assignments that give a job a fresh start, and fence an attempt that is running.
+RESTART_SQL = "attempt = attempt + 1, open_attempts = 0, parked = false, error = '', failures = 0, failing_since = NULL"
 
 # Serialises the additions to a key with the removal of its first job, so that a key always has one job that is due.
 LOCK_KEYS = text(
@@ -34,8 +36,8 @@ LOCK_KEYS = text(
 ).bindparams(*text_arrays("keys"))
 APPEND = text(
     """
-    INSERT INTO dockyard.jobs (kind, key, data, attributes, traceparent, error, parked, due_at)
-    SELECT CAST(:kind AS text), key, data, attributes::jsonb, traceparent, :error, :parked,
+    INSERT INTO dockyard.jobs (kind, key, data, attributes, traceparent, error, parked, open_attempts, due_at)
+    SELECT CAST(:kind AS text), key, data, attributes::jsonb, traceparent, :error, :parked, :interruptions,
            CASE WHEN row_number() OVER (PARTITION BY key ORDER BY place) = 1
                  AND NOT EXISTS (SELECT FROM dockyard.jobs WHERE (kind, key) = (:kind, new.key) AND due_at IS NOT NULL)
                 THEN now() END
@@ -152,7 +154,13 @@ def replace_job(unit: UnitOfWork, replacement: JobReplacement) -> None:
 
 
 async def append_jobs(
-    connection: Connection, kind: str, jobs: Sequence[NewJob], error: str = "", *, parked: bool = False
+    connection: Connection,
+    kind: str,
+    jobs: Sequence[NewJob],
+    error: str = "",
+    *,
+    parked: bool = False,
+    interruptions: int = 0,
 ) -> None:
     """Add jobs behind those of their keys, which stay locked until the commit. So call this late in a transaction."""
     if not jobs:
@@ -164,6 +172,7 @@ async def append_jobs(
         "traceparents": [job.traceparent for job in jobs],
         "error": to_safe_text(error, ERROR_LENGTH_MAX),
         "parked": parked,
+        "interruptions": interruptions,
     }
     await connection.execute(LOCK_KEYS, keys)
     await connection.execute(APPEND, keys | values)

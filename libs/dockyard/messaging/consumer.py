@@ -7,6 +7,9 @@ individually: offsets are committed to the broker periodically, so that old even
 A failover or restore can make a publisher's database forget events that the broker still has. So when the consumer
 starts, or its database changes servers or loses offsets, it holds back its unread events until their publishers have
 verified them. See docs/failover.md.
+
+An event that has killed the process is the first unread one of its stream when the next process starts. That event is
+therefore applied by a job, which counts interrupted attempts.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
@@ -129,9 +132,12 @@ class Consumer:
         # The database server from which the offsets were loaded, and the streams that are held back.
         self._server_id = ""
         self._unverified: set[str] = set()
+        # The streams whose next event may have been interrupted by the end of the previous process.
+        self._interrupted: set[str] = set()
 
     async def run(self) -> None:
         """Consume events from the broker, until the task is cancelled."""
+        self._interrupted = set() if self._server_id else set(self._streams)
         await retry_forever(self._run_once, self._clock, "consuming", {"group": self._group})
 
     async def _run_once(self) -> None:
@@ -196,6 +202,7 @@ class Consumer:
 
     async def _hold_back_unread(self, offsets: Mapping[str, int]) -> None:
         self._unverified = {delivery.stream for delivery in await self._broker.read(offsets, 1, 0)}
+        self._interrupted &= self._unverified
         if self._unverified:
             await self._broker.request_verification(self._group, self._unverified)
             extra = {"group": self._group, "streams": sorted(self._unverified)}
@@ -229,7 +236,12 @@ class Consumer:
 
     async def _process(self, batch: _Batch) -> bool:
         """Run the handler on received messages or queue them for retry; return False if another replica was first."""
+        streams = {delivery.stream for delivery in batch.handled}
         try:
+            if streams & self._interrupted:
+                await self._defer(batch, "", interruptions=1)
+                self._interrupted -= streams
+                return True
             with process_spans(self._group, batch.handled) as traced:
                 batch = replace(batch, handled=list(traced))
                 try:
@@ -307,14 +319,14 @@ class Consumer:
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
-    async def _defer(self, batch: _Batch, error: str) -> None:
+    async def _defer(self, batch: _Batch, error: str, interruptions: int = 0) -> None:
         """Mark failed messages as consumed and add them to the retry queue, in a new database transaction.
 
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.
         """
         async with self._consuming(batch) as connection:
-            await self._retry_queue.add(connection, batch.handled, error)
+            await self._retry_queue.add(connection, batch.handled, error, interruptions=interruptions)
         self._retry_queue.wake()
 
     async def _run_handler(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:

@@ -1,7 +1,6 @@
-"""The admin API under `/v1/messages`, with which operators list failed messages, and retry or skip dead letters.
+"""The admin API under `/v1/messages`, with which operators list failing jobs, and retry or skip dead letters.
 
-A deferred message has been consumed but not yet applied. A dead letter is a deferred message that is no longer retried
-automatically and needs an operator.
+A dead letter is a parked job of any kind: it is no longer retried automatically, and needs an operator.
 
 Every action is recorded with its operator, its justification and the description of the message. The payload and the
 error are left out, because the log is never purged and they may hold secrets or personal data. See docs/patterns.md.
@@ -32,76 +31,56 @@ PARKED_BY_STATE = {"": [True, False], "dead-lettered": [True], "deferred": [Fals
 _ROW_ID = bindparam("message_id", type_=BigInteger)
 _AUDIT_PARAMS = [bindparam(name, type_=Text) for name in ("action_type", "operator", "justification", "evidence")]
 
-# A job is shown as a message. Those that are not events are in the groups "timers", "schedules" and "wakes".
+# A command that fails to cancel a pending action is shown as that action, because an operator resolves it by stating
+# the action's outcome.
 _JOB_AS_MESSAGE = """
-    id AS message_id,
-    CASE split_part(kind, ':', 1) WHEN 'event' THEN substr(kind, 7) WHEN 'external' THEN kind
-                                  ELSE split_part(kind, ':', 1) || 's' END AS consumer_group,
-    key AS subject, coalesce(attributes->>'type', split_part(kind, ':', 2)) AS type,
-    coalesce(attributes->>'id', '') AS event_id, parked, error, failures, scheduled_at AS deferred_at
+    id AS message_id, replace(split_part(kind, ':', 1), 'external', 'delivery') AS kind,
+    substr(kind, strpos(kind, ':') + 1) AS handler, coalesce(attributes->>'subject', key) AS subject,
+    coalesce(attributes->>'type',
+             (SELECT max(step || ' ' || calls.kind) FROM dockyard.external_calls AS calls
+               WHERE (transaction_id, step) = (attributes->>'subject', attributes->>'step')),
+             split_part(kind, ':', 2)) AS type,
+    coalesce(attributes->>'id', '') AS event_id, attributes->>'step' AS step, attributes->>'operation' AS operation
 """
-# So is a call to an outside system, in the group "external calls". A command that fails to cancel a pending action is
-# shown as that action, because an operator resolves it by stating the action's outcome.
-_CALL_AS_MESSAGE = """
-    call_id AS message_id, 'external calls' AS consumer_group, transaction_id AS subject,
-    step || ' ' || (SELECT coalesce(max(kind), calls.operation) FROM dockyard.external_calls
-                     WHERE (transaction_id, step) = (calls.transaction_id, calls.step)) AS type,
-    '' AS event_id, parked, error, failures, created_at AS deferred_at
-"""
-FORGET_CALL_FAILURES = "parked = false, error = '', failures = 0, own_failures = 0, failing_since = NULL"
 SELECT_PAGE = text(
     f"""
-    SELECT message_id::text, consumer_group, subject, type, event_id,
+    SELECT message_id::text, kind, handler, subject, type, event_id, error, failures, scheduled_at AS since,
            CASE WHEN parked THEN 'dead-lettered' ELSE 'deferred' END AS state,
-           error, failures, deferred_at AS since, extract(epoch FROM now() - deferred_at)::float8 AS age_seconds
-      FROM (SELECT {_JOB_AS_MESSAGE} FROM dockyard.jobs
-             WHERE scheduled_at <= now() AND (error <> '' OR attributes ? 'stream')
-            UNION ALL SELECT {_CALL_AS_MESSAGE} FROM dockyard.external_calls AS calls WHERE error <> '') AS failed
-     WHERE message_id > :after AND parked = ANY(:parked) ORDER BY failed.message_id LIMIT :limit
+           extract(epoch FROM now() - scheduled_at)::float8 AS age_seconds
+      FROM (SELECT {_JOB_AS_MESSAGE}, parked, error, failures, scheduled_at FROM dockyard.jobs
+             WHERE id > :after AND parked = ANY(:parked) AND scheduled_at <= now()
+               AND (error <> '' OR attributes ? 'stream') ORDER BY id LIMIT :limit) AS failed
+     ORDER BY failed.message_id
     """  # noqa: S608  (a constant)
 ).bindparams(bindparam("after", type_=BigInteger), bindparam("limit", type_=Integer))
 
 # The fields of `DeadLetterAuditEntryOut`.
 _ACTION_COLUMNS = """
-    action_id::text, action_type, message->>'message_id' AS message_id, message->>'consumer_group' AS consumer_group,
+    action_id::text, action_type, message->>'message_id' AS message_id, message->>'kind' AS kind,
     message->>'subject' AS subject, message->>'type' AS type, operator, justification, evidence, at
 """
 _RECORD_ACTION = f"""
-    INSERT INTO dockyard.message_actions (action_type, operator, justification, evidence, message, data)
-    SELECT :action_type, :operator, :justification, :evidence, message - 'data' - 'error', '' FROM acted
+    INSERT INTO dockyard.message_actions (action_type, operator, justification, evidence, message)
+    SELECT :action_type, :operator, :justification, :evidence, to_jsonb(job) FROM job
     RETURNING {_ACTION_COLUMNS}
 """  # noqa: S608  (a constant)
 
 # Only the first message of a subject can be a dead letter. Later messages stay queued behind it, in order.
-RETRY = text(
-    f"""
-    WITH job AS (
+RETRY, SKIP, RECORD_CALL_ACTION = (
+    text(f"WITH job AS ({statement}) {_RECORD_ACTION}").bindparams(_ROW_ID, *_AUDIT_PARAMS)
+    for statement in (
+        f"""
         UPDATE dockyard.jobs SET parked = false, failures = 0, failing_since = NULL, scheduled_at = now(),
                due_at = CASE WHEN due_at IS NOT NULL THEN now() END
          WHERE id = :message_id AND parked RETURNING {_JOB_AS_MESSAGE}
-    ), call AS (
-        UPDATE dockyard.external_calls AS calls SET leased_until = now(), {FORGET_CALL_FAILURES},
-               first_attempted_at = CASE :evidence WHEN '' THEN first_attempted_at END
-         WHERE call_id = :message_id AND parked RETURNING {_CALL_AS_MESSAGE}, step, operation
-    ), acted (message) AS (SELECT to_jsonb(job) FROM job UNION ALL SELECT to_jsonb(call) FROM call)
-    {_RECORD_ACTION}
-    """  # noqa: S608  (a constant)
-).bindparams(_ROW_ID, *_AUDIT_PARAMS)
-SKIP = text(
-    f"""
-    WITH job AS (DELETE FROM dockyard.jobs WHERE id = :message_id AND parked RETURNING {_JOB_AS_MESSAGE}),
-         acted (message) AS (SELECT to_jsonb(job) FROM job)
-    {_RECORD_ACTION}
-    """  # noqa: S608  (a constant)
-).bindparams(_ROW_ID, *_AUDIT_PARAMS)
-RECORD_CALL_ACTION = text(
-    f"""
-    WITH call AS (SELECT {_CALL_AS_MESSAGE}, step, operation FROM dockyard.external_calls AS calls
-                   WHERE call_id = :message_id AND error <> ''),
-         acted (message) AS (SELECT to_jsonb(call) FROM call)
-    {_RECORD_ACTION}
-    """  # noqa: S608  (a constant)
-).bindparams(_ROW_ID, *_AUDIT_PARAMS)
+        """,  # noqa: S608
+        f"DELETE FROM dockyard.jobs WHERE id = :message_id AND parked RETURNING {_JOB_AS_MESSAGE}",  # noqa: S608
+        f"SELECT {_JOB_AS_MESSAGE} FROM dockyard.jobs WHERE id = :message_id AND error <> ''",  # noqa: S608
+    )
+)
+RENEW_CALL_KEY = text(
+    "UPDATE dockyard.external_calls SET first_attempted_at = NULL WHERE job_id = :message_id"
+).bindparams(_ROW_ID)
 # Without its table, the id in ORDER BY would be the selected text, in which "9" follows "10".
 SELECT_ACTIONS = text(
     f"""
@@ -110,9 +89,7 @@ SELECT_ACTIONS = text(
     """  # noqa: S608  (a constant)
 ).bindparams(bindparam("before", type_=BigInteger), bindparam("limit", type_=Integer))
 SELECT_KEY = text("SELECT kind, key FROM dockyard.jobs WHERE id = :message_id").bindparams(_ROW_ID)
-SELECT_FAILING_CALL = text(
-    "SELECT 1 FROM dockyard.external_calls WHERE call_id = :message_id AND error <> ''"
-).bindparams(_ROW_ID)
+JobCategory = Literal["timer", "schedule", "event", "delivery", "call", "hold", "wake", "sweep"]
 MessageId = Annotated[str, MESSAGE_ID, Field(description="The `message_id` of a dead letter.", examples=["1"])]
 StateFilter = Annotated[
     str,
@@ -158,14 +135,15 @@ class SkipDeadLetterIn(DeadLetterActionIn):
 
 
 class DeferredMessageOut(ResponseBody):
-    """A response body that describes a broker message that the service has received but not yet applied.
+    """A response body that describes a job that has failed, or an event that waits behind one.
 
-    A `deferred` message is retried automatically or is queued behind another one. A `dead-lettered` message needs an
-    operator.
+    A `deferred` job is retried automatically. A `dead-lettered` one needs an operator. `handler` names what runs it: a
+    command, a schedule, a consumer group, an external subscriber or an action.
     """
 
     message_id: str
-    consumer_group: str
+    kind: JobCategory
+    handler: str
     subject: str
     type: str
     event_id: str
@@ -182,7 +160,7 @@ class DeadLetterAuditEntryOut(ResponseBody):
     action_id: str
     action_type: Literal["retry", "skip", "took-effect", "no-effect"]
     message_id: str
-    consumer_group: str
+    kind: JobCategory
     subject: str
     type: str
     operator: str
@@ -218,13 +196,10 @@ async def record_action(
 
     Raises:
         NotFoundError: If there is no dead letter with this id.
-        ConflictError: If the id to skip is that of an outside call.
     """
     audit = {"operator": current_caller().subject} | body.model_dump(include={"justification", "evidence"})
     rows = await connection.execute(statement, {"message_id": message_id, "action_type": action_type, **audit})
     if not rows:
-        if statement is SKIP and await connection.execute(SELECT_FAILING_CALL, {"message_id": message_id}):
-            raise ConflictError(f"{message_id} is an outside call, which cannot be skipped: retry or resolve it")
         raise NotFoundError(f"no dead letter has the id {message_id}")
     return DeadLetterAuditEntryOut.model_validate(rows[0])
 
@@ -237,10 +212,7 @@ def dead_letter_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
     async def list_messages(
         state: StateFilter = "", page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
     ) -> DeferredMessagePageOut:
-        """List the broker messages that the service has received but not yet applied, oldest first.
-
-        Failing timers and calls to outside systems are included, in the groups `timers` and `external calls`.
-        """
+        """List the failing timers, events, deliveries, outside calls and other jobs, oldest first."""
         if state not in PARKED_BY_STATE:
             raise InvalidRequestError(f"state must be dead-lettered, deferred or empty, not {state[:40]!r}")
         after = decode_page_token(page_token, "messages", state, is_key=MESSAGE_ID.is_valid)
@@ -265,7 +237,9 @@ def dead_letter_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
     @routes.post("/{message_id}/retry", dependencies=OPERATORS)
     async def retry_message(message_id: MessageId, body: RetryDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Retry a dead letter. Once it is applied, the messages queued behind it are processed."""
-        async with get_context().database.read() as connection:
+        async with get_context().database.transaction() as connection:
+            if body.evidence:
+                await connection.execute(RENEW_CALL_KEY, {"message_id": int(message_id)})
             return await record_action(connection, RETRY, "retry", int(message_id), body)
 
     @routes.post("/{message_id}/skip", dependencies=OPERATORS)
@@ -273,6 +247,8 @@ def dead_letter_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
         """Discard a dead letter without applying it. The audit log keeps its description and the evidence."""
         async with get_context().database.transaction() as connection:
             keys = await connection.execute(SELECT_KEY, {"message_id": int(message_id)})
+            if any(kind.startswith("call:") for kind, _ in keys):
+                raise ConflictError(f"{message_id} is an outside call, which cannot be skipped: retry or resolve it")
             entry = await record_action(connection, SKIP, "skip", int(message_id), body)
             for kind, key in keys:
                 await promote_successors(connection, kind, [key])

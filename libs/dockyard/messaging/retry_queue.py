@@ -60,10 +60,17 @@ class RetryQueue:
         return await find_used_keys(connection, self.kind, subjects)
 
     async def add(
-        self, connection: Connection, deliveries: Sequence[DeliveredEvent], error: str, *, dead_lettered: bool = False
+        self,
+        connection: Connection,
+        deliveries: Sequence[DeliveredEvent],
+        error: str,
+        *,
+        dead_lettered: bool = False,
+        interruptions: int = 0,
     ) -> None:
         """Append received messages with the error that stopped them, optionally as dead letters."""
-        await append_jobs(connection, self.kind, list(map(to_job, deliveries)), error, parked=dead_lettered)
+        jobs = list(map(to_job, deliveries))
+        await append_jobs(connection, self.kind, jobs, error, parked=dead_lettered, interruptions=interruptions)
 
     async def _redeliver(self, unit: UnitOfWork, messages: Sequence[tuple[Job, DeliveredEvent]]) -> list[None]:
         jobs = [job for job, _ in messages]

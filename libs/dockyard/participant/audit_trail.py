@@ -43,14 +43,15 @@ SELECT_PENDING = text(
 # The calls to outside systems that are parked, and what operators have done about such calls.
 SELECT_REPAIRS = text(
     """
-    SELECT failed_at, step, operation, 'parked', error, failures FROM dockyard.external_calls
+    SELECT coalesce(failed_at, failing_since, created_at), step, operation, 'parked', error, failures
+      FROM dockyard.external_calls JOIN dockyard.jobs ON id = job_id
      WHERE transaction_id = :transaction_id AND parked
     UNION ALL
     SELECT at, message->>'step', message->>'operation',
            CASE action_type WHEN 'retry' THEN 'retried' ELSE 'resolved as ' || action_type END || ' by ' || operator,
            justification, 0
       FROM dockyard.message_actions
-     WHERE message->>'subject' = :transaction_id AND message->>'consumer_group' = 'external calls'
+     WHERE message->>'subject' = :transaction_id AND message->>'kind' = 'call'
      LIMIT 100
     """
 )

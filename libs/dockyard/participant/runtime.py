@@ -20,6 +20,7 @@ from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.audit_trail import ActionLabels, AuditTrail, TrailedAction, read_trail
 from dockyard.participant.commands import bind_key, key_transaction_id
+from dockyard.participant.expired_holds import HoldResolver
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.participant.retention import (
     ActionKeyPurge,
@@ -27,7 +28,6 @@ from dockyard.participant.retention import (
     start_key_purge,
     start_transaction_purge,
 )
-from dockyard.participant.termination import HoldResolver
 from dockyard.participant.two_phase import gid_prefix
 from dockyard.runtime.clock import is_sortable_id
 from dockyard.runtime.request_metadata import callers_key
@@ -236,8 +236,7 @@ class ParticipantRuntime:
     def __init__(self, context: ServiceContext) -> None:
         self.context = context
         self._actions: dict[str, RegisteredAction[Any, Any]] = {}
-        self.holds = HoldResolver(context, self.get_action, self.execute)
-        context.add_task(self.holds.run)
+        self.holds = HoldResolver(context, self.execute)
         backlog = (HOLDS_BACKLOG, PREPARED_TRANSACTIONS_BACKLOG)
         context.add_task(BacklogMonitor(context.database, backlog, context.clock).run)
         context.get(start_key_purge)
@@ -247,6 +246,8 @@ class ParticipantRuntime:
     def add_action(self, registered: RegisteredAction[Any, Any]) -> None:
         """Make an action available under its name."""
         self._actions[registered.action.name] = registered
+        if not registered.is_private:
+            self.holds.add_action(registered.action)
 
     def get_action(self, name: str) -> Action[Any, Any]:
         """Return the contract of an action. Raises `UnknownContractError` if the service does not implement it."""

@@ -24,6 +24,7 @@ FILE_ERRORS = (FileNotFoundError, FileExistsError, IsADirectoryError, NotADirect
 RETRY_AFTER_SECONDS_MAX = 3600.0
 # The codes whose retry-after hint is the caller's own guess.
 GUESSED_HINTS = frozenset({"breaker-open", "request-in-progress"})
+CALL_FAILED = "call-failed"
 
 
 def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError | None:
@@ -73,6 +74,24 @@ def throttled_error(seconds: float) -> InDoubtError:
     """Return the error for an outside call that must not be repeated for `seconds`."""
     message = "the outside system has asked its caller to wait"
     return InDoubtError(message, code=RateLimitedError.default_code, retry_after_seconds=seconds)
+
+
+def to_outage(error: Exception, *, uses_sockets: bool = True) -> InDoubtError | None:
+    """Convert another library's transient error in a call that may have had an effect. Return None for any other."""
+    if seconds := requested_wait_seconds(error):
+        return throttled_error(seconds)
+    if (failure := as_transient(error, uses_sockets=uses_sockets)) is None:
+        return None
+    # A retry delay shows the caller that the dependency is down. Without one, only this call may be failing.
+    delay = DEFAULT_RETRY_AFTER_SECONDS if isinstance(failure, UnavailableError) else None
+    return InDoubtError(describe_without_text(error), code=CALL_FAILED, retry_after_seconds=delay)
+
+
+def describe_without_text(error: Exception) -> str:
+    """Describe another library's error without its text, which may quote a request or a secret in a URL."""
+    if isinstance(error, httpx.HTTPStatusError):
+        return f"the outside system responded with {error.response.status_code}"
+    return type(error).__name__
 
 
 def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:

@@ -11,7 +11,7 @@ import asyncio
 import math
 import zlib
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import reduce
@@ -21,6 +21,8 @@ from msgspec.structs import replace
 
 from dockyard.errors import DockyardError
 from dockyard.execution.barrier import Operation
+from dockyard.jobs.retry_rule import InterruptedTooOftenError
+from dockyard.jobs.suspects import AttemptGuard
 from dockyard.runtime.clock import Clock
 from dockyard.saga.definition import Activity, SagaPlan, Step
 from dockyard.saga.log import PARKED, LogAppendRequest, LogConflictError, LogRecord, SagaInstance, StoredSaga
@@ -28,7 +30,10 @@ from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,
+    Parked,
     PivotDecided,
+    Resumed,
+    Skipped,
     Started,
     StepDone,
     StepFailed,
@@ -97,6 +102,7 @@ class DriverContext:
         committer: Commits a step together with its log entries, if both are in the same database.
         clock: The source of time and delays.
         on_stop: Called when a saga has ended, waits or is parked, after that entry is durable.
+        guard: Counts the crashes during the first attempts after a takeover.
     """
 
     name: str
@@ -105,6 +111,7 @@ class DriverContext:
     committer: LocalStepCommitter | None
     clock: Clock
     on_stop: Callable[[SagaInstance, SagaState], None]
+    guard: AttemptGuard
 
 
 class SagaDriver:
@@ -128,6 +135,7 @@ class SagaDriver:
         self._saved_count = len(self._records)
         self._saving = asyncio.Lock()
         self._cancel = stored.abort
+        self._may_have_crashed = False
         self._local_commit_at: datetime | None = None
         self._paused_until: dict[tuple[str, Operation], float] = {}
         self._started_at = context.clock.monotonic()
@@ -138,11 +146,13 @@ class SagaDriver:
             if self._unsaved and (not instructions or self._has_effect(instructions[0])):
                 await self._save()
             elif local_commit := self._plan_local_commit(instructions):
-                await self._commit_locally(*local_commit)
+                async with self._guard(local_commit[0].name):
+                    await self._commit_locally(*local_commit)
             elif isinstance(first := instructions[0], WriteLogInstruction):
                 self._append(first.entry)
             elif isinstance(first, SelectInstruction):
-                self._append(self._context.invoker.select(self._instance, self._plan, self._state, first.step))
+                async with self._guard(first.step):
+                    self._append(self._context.invoker.select(self._instance, self._plan, self._state, first.step))
                 await self._save()  # The write that ends a saga erases only the items of earlier writes.
             elif len(instructions) == 1:
                 await self._attempt(first)
@@ -163,7 +173,11 @@ class SagaDriver:
             self._pause(record.entry, (self._context.clock.now() - record.at).total_seconds())
         with self._trace.turn_span(self._token, self._stored.records, is_waiting=self._state.is_waiting):
             self._claim()
-            await self._drive()
+            try:
+                await self._drive()
+            except* InterruptedTooOftenError as errors:
+                self._append(Parked(str(errors.exceptions[0])))
+                await self._save()
             self._report_stop()
 
     @property
@@ -190,6 +204,15 @@ class SagaDriver:
         else:
             log.info("saga taken over", extra={"saga_id": self._instance.saga_id, "entries": len(self._records)})
             self._append(TakenOver(name))
+            self._may_have_crashed = True
+
+    def _guard(self, step: str) -> AbstractAsyncContextManager[object]:
+        """Count a crash during an attempt that follows a takeover. An operator's action starts a new count."""
+        if not self._may_have_crashed:
+            return nullcontext()
+        repairs = sum(isinstance(record.entry, Resumed | Skipped) for record in self._records)
+        work = f"step {step} of {self._instance.saga_id}"
+        return self._context.guard(f"{work} after repair {repairs}" if repairs else work)
 
     def _next_instructions(self) -> Sequence[ExecutorInstruction]:
         state = self._state
@@ -218,12 +241,15 @@ class SagaDriver:
         if (seconds := self._paused_until.get((step.name, operation), -math.inf) - clock.monotonic()) > 0:
             await clock.sleep(min(seconds, ABORT_CHECK_SECONDS))
             return
+        guard = self._guard(step.name)
         if self._paused_until.pop((step.name, operation), None) is None and instruction.delay_seconds > 0:
             jitter = _jitter_factor(self._instance.saga_id) if state.step_state(step.name).unreachable else 1
             await clock.sleep(instruction.delay_seconds * jitter)
         is_remote = not self._is_local(step, operation)
-        with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
-            entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
+        async with guard:
+            with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
+                entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
+        self._may_have_crashed = False
         self._pause(entry)
         entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
         if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:

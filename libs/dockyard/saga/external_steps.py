@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from dockyard.core.context import ServiceContext
-from dockyard.errors import RejectedError
+from dockyard.errors import ManualActionRequiredError, RejectedError
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.signatures import name_of
 from dockyard.participant.external.action import CallFunction, ExternalActionHandler
-from dockyard.participant.external.functions import ExternalCall, ManualActionRequiredError
+from dockyard.participant.external.functions import ExternalCall
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import NOTHING_TO_UNDO, RemoteActivity, Step
 from dockyard.saga.log import ENDED, StoredSaga

@@ -22,6 +22,7 @@ from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, InvalidRequestEr
 from dockyard.execution.cohorts import CohortScheduler
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.jobs.suspects import Suspects
 from dockyard.participant.action import Action
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
@@ -192,6 +193,7 @@ class CoordinatorRuntime:
             on_stop=self._on_stop,
             can_run=self._can_run,
             committer=local_steps,
+            guard=context.get(Suspects).guard,
         )
         self._starter = DirectStarter(context, sagas.values())
         self._add_tasks()

@@ -15,6 +15,7 @@ from contextvars import Context
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.driver import DriverContext, LocalStepCommitter, SagaDriver
@@ -49,6 +50,7 @@ class SagaScheduler:
         on_stop: Called when a saga has ended, waits or is parked, after that entry is durable.
         can_run: Returns False for a stored saga that this process should leave to another replica for now.
         committer: Commits a step together with its log entries, if both are in the same database.
+        guard: Counts the crashes during the first attempts after a takeover, so that a saga that causes them is parked.
     """
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
@@ -63,6 +65,7 @@ class SagaScheduler:
         on_stop: Callable[[SagaInstance, SagaState], None] = lambda instance, state: None,
         can_run: Callable[[StoredSaga], bool] = lambda stored: True,
         committer: LocalStepCommitter | None = None,
+        guard: AttemptGuard = UNGUARDED,
     ) -> None:
         for saga in sagas:
             for outcome in (COMPLETED, COMPENSATED, PARKED):
@@ -74,7 +77,7 @@ class SagaScheduler:
         }
         self._in_flight_max = in_flight_max
         writer = LogWriter(saga_log, membership, clock, in_flight_max * max(len(self._limits), 1))
-        self._context = DriverContext(IdGenerator(clock).new("run"), invoker, writer, committer, clock, on_stop)
+        self._context = DriverContext(IdGenerator(clock).new("run"), invoker, writer, committer, clock, on_stop, guard)
         self._log = saga_log
         self._membership = membership
         self._clock = clock

@@ -13,6 +13,7 @@ It does no I/O and keeps no other state, so recovery after a crash uses the same
     committing    -> parked         a step times out or is out of attempts, or a retriable step is rejected
     compensating  -> ended          all compensations are done (outcome: compensated)
     compensating  -> parked         a compensation is out of attempts
+    (any of them) -> parked         the process has ended during five attempts of one step (`dockyard.jobs.suspects`)
     parked        -> (as before)    an operator resumes the saga or skips a step
     parked        -> ended          an operator closes the saga (outcome: forced)
 
@@ -47,7 +48,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.jobs.retry_rule import FailedAttempt, FailureCause, Patience, RetryPolicy, decide_retry
 from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
     REQUEST_FAILED,
@@ -364,15 +365,19 @@ def apply_outage_wait(saga: SagaPlan, state: SagaState, entry: AnyLogEntry, turn
     """
     if not isinstance(entry, StepFailed) or state.phase is not SagaPhase.RUNNING:
         return entry
-    if entry.wait_seconds:
-        if turn_seconds + entry.wait_seconds < max(saga.queue_wait_seconds, saga.outage_wait_seconds):
-            return replace(entry, awaits_recovery=True)
-        is_short = entry.wait_seconds <= saga.step(entry.step).retry.delay_seconds_max
-        return replace(entry, wait_seconds=0.0) if is_short else entry
-    is_last = state.step_state(entry.step).unreachable_attempts + 1 >= saga.step(entry.step).retry.attempts_max
-    awaits_turn = entry.kind is FaultKind.QUEUED and turn_seconds < saga.queue_wait_seconds
-    awaits_recovery = is_last and turn_seconds < saga.outage_wait_seconds
-    return replace(entry, awaits_recovery=True) if awaits_turn or awaits_recovery else entry
+    retry, attempts = saga.step(entry.step).retry, state.step_state(entry.step).unreachable_attempts
+    outage_seconds = saga.outage_wait_seconds if attempts + 1 >= retry.attempts_max else 0.0
+    uncounted_seconds = {
+        FailureCause.OUTAGE: outage_seconds,
+        FailureCause.PARTIAL_OUTAGE: max(saga.queue_wait_seconds, outage_seconds),
+        FailureCause.THROTTLED: max(saga.queue_wait_seconds, saga.outage_wait_seconds) - entry.wait_seconds,
+    }
+    cause = FailureCause.PARTIAL_OUTAGE if entry.kind is FaultKind.QUEUED else FailureCause.OUTAGE
+    attempt = FailedAttempt(FailureCause.THROTTLED if entry.wait_seconds else cause, attempts, turn_seconds)
+    if not decide_retry(retry, Patience(uncounted_seconds), attempt).counts:
+        return replace(entry, awaits_recovery=True)
+    # A short wait is an ordinary failure. After a long one that counts, the step gives up.
+    return replace(entry, wait_seconds=0.0) if entry.wait_seconds <= retry.delay_seconds_max else entry
 
 
 def is_urgent(saga: SagaPlan, state: SagaState) -> bool:

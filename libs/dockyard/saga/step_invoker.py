@@ -29,7 +29,11 @@ from dockyard.execution.executor import QUEUE_TIMEOUT
 from dockyard.participant.action import Action
 from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
-from dockyard.resilience.failure_classification import requested_wait_seconds, throttled_error
+from dockyard.resilience.failure_classification import (
+    CALL_FAILED,
+    requested_wait_seconds,
+    to_outage,
+)
 from dockyard.runtime.clock import Clock
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import Deadline
@@ -70,6 +74,7 @@ from dockyard.telemetry.tracing import record_error
 NO_RESPONSE_CODES = frozenset(
     {"timeout", "grpc-deadline-exceeded", "grpc-unavailable", "grpc-cancelled", "stream-lost"}
 )
+RECENT_SECONDS = 1.0
 DETAIL_LENGTH_MAX = 8192
 
 log = get_logger(__name__)
@@ -96,7 +101,7 @@ class FailureClassifier:
         """Classify a failed attempt as unavailable (no effect), without a response, or in doubt.
 
         A timeout counts as in doubt if the same activity of another saga got a response after this attempt began at
-        `started_at` (monotonic seconds).
+        `started_at` (monotonic seconds). So does an outside system's error, if it got one shortly before.
         """
         if error.code == HandlerTimeoutError.default_code:  # The participant is up, and this attempt has failed.
             return FaultKind.IN_DOUBT
@@ -106,6 +111,9 @@ class FailureClassifier:
             return FaultKind.NO_RESPONSE
         if error.code in NO_RESPONSE_CODES:
             responded_to_others = self._last_response_at.get(activity, started_at) > started_at
+            return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
+        if error.code == CALL_FAILED and not error.retry_after_seconds:
+            responded_to_others = self._last_response_at.get(activity, -math.inf) > started_at - RECENT_SECONDS
             return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
         # A retry-after hint means that the participant is still working or is waiting for a dependency.
         return (
@@ -331,8 +339,8 @@ class StepInvoker:
         except Exception as error:
             if isinstance(error, TimeoutError) and timeout.expired():
                 raise InDoubtError(f"no response within {timeout_seconds} s", code="timeout") from None
-            if seconds := requested_wait_seconds(error):
-                raise throttled_error(seconds) from error
+            if outage := to_outage(error, uses_sockets=not isinstance(activity, LocalActivity)):
+                raise outage from error
             # A bug. The saga retries up to its limit, then compensates or is parked.
             log.exception(
                 "saga step raised an unexpected error", extra={"saga_id": attempt.saga_id, "step": attempt.step}

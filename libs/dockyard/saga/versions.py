@@ -59,14 +59,17 @@ SELECT_LOG_ENDS = text(
 # No replica would finish these calls, and no operator could resolve them. A call is not repeated after its saga's end.
 DROP_CALLS_OF_REMOVED_STEPS = text(
     f"""
-    DELETE FROM dockyard.external_calls
-     WHERE action <> ALL(:declared) AND action IN (
-           SELECT declared_step->>'action' FROM dockyard.saga_versions, jsonb_array_elements(steps) AS declared_step
-            WHERE declared_step->>'participant' = '{EXTERNAL}')
-       AND NOT EXISTS (
-           SELECT FROM dockyard.sagas WHERE status <> 'ended' AND (saga_id = transaction_id
-               OR saga_id > transaction_id || '/' AND saga_id < transaction_id || '0'))
-    RETURNING transaction_id, step
+    WITH dropped AS (
+        DELETE FROM dockyard.external_calls
+         WHERE action <> ALL(:declared) AND action IN (
+               SELECT declared_step->>'action' FROM dockyard.saga_versions, jsonb_array_elements(steps) AS declared_step
+                WHERE declared_step->>'participant' = '{EXTERNAL}')
+           AND NOT EXISTS (
+               SELECT FROM dockyard.sagas WHERE status <> 'ended' AND (saga_id = transaction_id
+                   OR saga_id > transaction_id || '/' AND saga_id < transaction_id || '0'))
+        RETURNING transaction_id, step, job_id
+    )
+    DELETE FROM dockyard.jobs USING dropped WHERE id = job_id RETURNING transaction_id, step
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("declared"))
 

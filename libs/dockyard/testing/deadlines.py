@@ -16,21 +16,20 @@ NEXT_DEADLINE = """
                  (SELECT min(wake_at) FROM dockyard.sagas WHERE status = 'waiting'),
                  (SELECT min(pending_until) FROM dockyard.external_calls WHERE pending_until > now())) - now()
 """
-LAST_POLL = "SELECT max(poll_at) - now() FROM dockyard.external_calls"
+LAST_POLL = "SELECT max(scheduled_at) - now() FROM dockyard.jobs WHERE kind LIKE 'call:%'"
 END_ATTEMPTS = "UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0"
 MOVES = (
     "UPDATE dockyard.sagas SET wake_at = wake_at - $1::interval WHERE status = 'waiting'",
     "UPDATE dockyard.saga_waits SET deadline = deadline - $1::interval WHERE outcome = ''",
     """
     UPDATE dockyard.external_calls
-       SET pending_since = pending_since - $1::interval, pending_until = pending_until - $1::interval,
-           poll_at = poll_at - $1::interval
+       SET pending_since = pending_since - $1::interval, pending_until = pending_until - $1::interval
      WHERE pending_until IS NOT NULL
     """,
     "UPDATE dockyard.tracked_choreographies SET deadline_at = deadline_at - $1::interval WHERE status <> 'ended'",
     """
     UPDATE dockyard.jobs SET scheduled_at = scheduled_at - $1::interval, due_at = due_at - $1
-     WHERE kind LIKE 'timer:%' AND NOT parked
+     WHERE (kind LIKE 'timer:%' OR kind LIKE 'call:%') AND NOT parked
     """,
 )
 

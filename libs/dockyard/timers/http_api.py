@@ -17,11 +17,12 @@ from dockyard.validation import KEYWORD
 
 SELECT_PAGE = text(
     """
-    SELECT id::text, substr(kind, 7), key, scheduled_at,
+    SELECT id::text, split_part(kind, ':', 2), key, scheduled_at,
            CASE WHEN parked THEN 'dead-lettered' WHEN scheduled_at <= now() THEN 'due' ELSE 'scheduled' END,
            failures, error
       FROM dockyard.jobs
-     WHERE (scheduled_at, id) > (:due_at, :timer_id) AND kind LIKE 'timer:%' AND :command IN ('', substr(kind, 7))
+     WHERE (scheduled_at, id) > (:due_at, :timer_id) AND (kind LIKE 'timer:%' OR kind LIKE 'schedule:%')
+       AND :command IN ('', split_part(kind, ':', 2))
      ORDER BY scheduled_at, jobs.id LIMIT :limit
     """
 )
@@ -36,6 +37,7 @@ class TimerSummary:
 
     Attributes:
         timer_id: Changes when the timer is replaced. It is also the `message_id` of the timer's dead letter.
+        command: The name of the command, or of the schedule whose next run this is. A schedule has no `key`.
         state: A timer is `due` while it runs or awaits a retry. A `dead-lettered` one needs an operator.
         error: The error of the last attempt, if there was one.
     """
@@ -67,7 +69,7 @@ def timer_router(get_database: Callable[[], Database]) -> APIRouter:
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = PAGE_SIZE,
         page_token: PageToken = "",
     ) -> TimerPage:
-        """List the service's timers, the earliest first."""
+        """List the service's timers and the next run of each schedule, the earliest first."""
         after = decode_page_token(page_token, "timers", command, is_key=lambda key: bool(PAGE_KEY.fullmatch(key)))
         microseconds, timer_id = map(int, (after or "0-0").split("-"))
         values = {"due_at": EPOCH + microseconds * MICROSECOND, "timer_id": timer_id, "command": command}

@@ -46,7 +46,11 @@ def declare_timers(context: ServiceContext, command: TimerCommand[Any]) -> None:
 
 
 def declare_firing(
-    context: ServiceContext, kind: str, timeout_seconds: float | None, prepare: Callable[[Job], Firing]
+    context: ServiceContext,
+    kind: str,
+    timeout_seconds: float | None,
+    prepare: Callable[[Job], Firing],
+    ensure_job: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Declare a kind of job that calls a handler in a transaction. A rejection finishes the job without an effect."""
     category, _, name = kind.partition(":")
@@ -73,4 +77,4 @@ def declare_firing(
         with use_context(restore_context(job.traceparent)), child_span(f"{category} {name}"):
             await executor.submit(job)
 
-    context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY))
+    context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY, ensure_job=ensure_job))

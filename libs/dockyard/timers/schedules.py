@@ -6,7 +6,6 @@ due time takes effect once and in order, whatever replicas start and stop.
 
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
-from functools import partial
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import msgspec
@@ -17,15 +16,11 @@ from dockyard.core.context import ServiceContext
 from dockyard.errors import check_timeout
 from dockyard.execution.signatures import check_handler, name_of
 from dockyard.jobs.table import Job, JobReplacement
-from dockyard.runtime.background_tasks import retry_forever
 from dockyard.runtime.clock import SystemClock
 from dockyard.timers.runner import Firing, declare_firing
 from dockyard.transaction import Transaction
 
 ScheduleHandler = Callable[[Transaction, datetime], Awaitable[object]]
-
-# How soon a schedule continues after an operator has skipped its dead letter.
-CHECK_INTERVAL_SECONDS = 60.0
 
 # Creates a schedule's job if it has none. If a release has changed the times, it moves a job that is not due yet.
 ENSURE_JOB = text(
@@ -70,10 +65,8 @@ class Schedule:
             due_at = self._next_after(context.clock.now())
             values = {"kind": self._kind, "times": self._times, "data": self._encode(due_at), "at": due_at}
             await context.database.execute_write(ENSURE_JOB, values)
-            await context.clock.sleep(CHECK_INTERVAL_SECONDS)
 
-        declare_firing(context, self._kind, self._timeout_seconds, self._prepare)
-        context.add_task(partial(retry_forever, ensure_job, context.clock, "scheduling", {"schedule": self.name}))
+        declare_firing(context, self._kind, self._timeout_seconds, self._prepare, ensure_job)
 
     def _prepare(self, job: Job) -> Firing:
         due_at = msgspec.json.decode(job.data, type=_NextRun).due_at.astimezone(self._zone)

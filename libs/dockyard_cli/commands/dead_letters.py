@@ -59,7 +59,7 @@ def retry(
     ] = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Retry a message that a consumer failed to apply (a dead letter), or a parked outside call.
+    """Retry a dead letter: a parked event, timer, delivery or outside call.
 
     Once it is applied, the deferred messages with the same ordering key are processed.
     """
@@ -74,7 +74,7 @@ def skip(
     evidence: Annotated[str, typer.Option(help="Evidence that the message is safe to skip.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Permanently skip a message that a consumer failed to apply (a dead letter).
+    """Discard a dead letter without running it. An outside call must be resolved instead.
 
     The action is recorded with your token's subject, the reason and the evidence.
     """
@@ -122,14 +122,15 @@ def _admin_api(home: Path, service: str) -> AdminApi:
 
 
 def _messages_table(messages: list[dict[str, Any]]) -> ResponsiveTable:
-    table = ResponsiveTable("service", "id", "ordering key", "event", "state", "age", "error")
+    table = ResponsiveTable("service", "id", "kind", "type", "key", "state", "age", "error")
     for message in messages:
         event, age = message["type"].rpartition(".")[2], f"{message['age_seconds']:.0f} s"
         table.add_row(
             message["service"],
             message["message_id"],
-            message["subject"],
+            message["kind"],
             event,
+            message["subject"],
             message["state"],
             age,
             message["error"],
@@ -158,7 +159,7 @@ def timers(
     limit: Annotated[int, typer.Option(help="Maximum number of timers per service.")] = 50,
     as_json: JsonOption = False,
 ) -> None:
-    """List the services' timers, the earliest first.
+    """List the services' timers and the next run of each schedule, the earliest first.
 
     `dockyard dead-letters` retries or skips a timer that has become a dead letter.
     """

@@ -46,8 +46,8 @@ ACTIONS: Mapping[str, Mapping[str, RepairAction]] = {
         ),
     },
     "message": {
-        "retry": RepairAction("Delivers the message to its handler again, or repeats the outside call."),
-        "skip": RepairAction("Discards the message without applying it.", "required"),
+        "retry": RepairAction("Runs the handler or makes the outside call again."),
+        "skip": RepairAction("Discards the dead letter without running it.", "required"),
         "took-effect": RepairAction("Records that the outside call took effect.", "required", has_result=True),
         "no-effect": RepairAction(
             "Records that the outside call had no effect. An action is rejected, and any other call starts again.",
@@ -204,6 +204,6 @@ async def _describe_messages(admin: AdminClient, targets: Sequence[str]) -> list
     async def describe(service: str, message_id: str) -> str:
         if (message := messages.get((service, message_id))) is None:
             raise DockyardError(found.errors.get(service, "this is no longer a dead letter"), code="not-listed")
-        return f"{message['type']} for {message['subject']}: {message['error']}"
+        return f"{message['kind']} {message['type']} for {message['subject']}: {message['error']}"
 
     return await _for_each(targets, describe)

@@ -18,7 +18,7 @@ from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System
 
 # Give a new field a default. Raise the format if a field changes its meaning, or an initial migration changes.
-FORMAT_VERSION = 5
+FORMAT_VERSION = 6
 
 # The ports of each node of a PostgreSQL cluster, by purpose.
 ClusterNodes = tuple[dict[str, int], ...]

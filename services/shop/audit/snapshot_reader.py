@@ -77,7 +77,8 @@ DEDUCTIONS_SQL = "SELECT transaction_id, status, lines::text FROM deductions"
 PAYMENTS_SQL = """
     SELECT payment_id, transaction_id, account_id, amount_minor, currency, status,
            (transaction_id, step) IN (
-               SELECT transaction_id, step FROM dockyard.external_calls WHERE parked) AS is_parked
+               SELECT transaction_id, step FROM dockyard.external_calls JOIN dockyard.jobs ON id = job_id
+                WHERE parked) AS is_parked
       FROM payments
 """
 LEDGER_ENTRIES_SQL = """

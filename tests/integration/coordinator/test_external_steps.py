@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-import httpx
 import pytest
 
 from dockyard import (
@@ -140,7 +139,7 @@ class Agency(Trips):
         return (await self.wait(saga_id)).state
 
     async def until_dead_letter(self) -> dict[str, Any]:
-        await until(lambda: self.query("SELECT 1 FROM dockyard.external_calls WHERE parked"))
+        await until(lambda: self.query("SELECT 1 FROM dockyard.jobs WHERE parked"))
         (letter,) = (await self.admin.get("/v1/messages", params={"state": "dead-lettered"})).json()["messages"]
         return dict(letter)
 
@@ -152,7 +151,7 @@ def airline() -> Airline:
 
 async def without_backoff(settings: ServiceSettings) -> ServiceSettings:
     """End the backoff of the failed calls, and return settings with which calls are repeated and parked at once."""
-    await rows(settings.database_url, "UPDATE dockyard.external_calls SET leased_until = now()")
+    await rows(settings.database_url, "UPDATE dockyard.jobs SET due_at = now()")
     fast = {"recovery_min_age_seconds": 0.01, "recovery_interval_seconds": 0.01, "call_park_after_seconds": 0}
     return settings.model_copy(update=fast)
 
@@ -165,7 +164,7 @@ async def agency(airline: Airline, settings: ServiceSettings) -> AsyncIterator[A
 
 
 async def test_unknown_outcome_is_resolved_and_its_result_is_compensated(agency: Agency, airline: Airline) -> None:
-    airline.errors["response"] = httpx.ReadError("the response was lost")
+    airline.errors["response"] = KeyError("the response has another format")
     trip_id = await agency.run("parked")
     assert (len(airline.tickets), airline.refunds) == (1, [])
 
@@ -238,7 +237,8 @@ async def test_pending_step_gets_its_result_from_a_poll(airline: Airline, settin
     async with Agency(airline).running(settings) as agency:
         trip_id = await agency.run("waiting")
         airline.errors.clear()
-        await rows(settings.database_url, f"{EXPIRE_KEYS}, poll_at = now()")
+        await rows(settings.database_url, EXPIRE_KEYS)
+        await rows(settings.database_url, "UPDATE dockyard.jobs SET due_at = now()")
 
         assert await agency.until_ended(trip_id) == "completed"
     assert (len(airline.calls), agency.reached[-1]) == (1, "send Ticket(number=7)")

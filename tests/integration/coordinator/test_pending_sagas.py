@@ -80,7 +80,7 @@ class System:
 
         async def is_finished() -> bool:
             unfinished = await self.trips.rows("SELECT FROM dockyard.sagas WHERE status <> 'ended'")
-            leftovers = await self.visas.rows("SELECT FROM dockyard.external_calls UNION ALL SELECT FROM dockyard.jobs")
+            leftovers = await self.visas.rows("SELECT FROM dockyard.jobs WHERE kind <> 'sweep:holds'")
             return not unfinished and not leftovers
 
         await until(is_finished)
@@ -147,7 +147,7 @@ async def test_a_coordinator_wakes_for_its_own_action(make_database: DatabaseFac
 async def test_a_decision_that_only_the_timeout_finds_completes_the_saga(system: System) -> None:
     trip_id = await system.start()
     system.consulate.statuses[trip_id] = "issued"
-    await system.visas.rows("UPDATE dockyard.external_calls SET leased_until = now() + interval '1 year'")
+    await system.visas.rows("UPDATE dockyard.jobs SET due_at = now() + interval '1 year'")
     await system.advance(TIMEOUT)
     assert await system.finish() == ["desk 7", "visa ada"]
 

@@ -206,8 +206,7 @@ async def test_no_replica_repeats_a_call_before_the_time_that_the_outside_system
         for replica, operation in ((first, Operation.DO), (second, Operation.DO), (second, Operation.UNDO)):
             (error,) = await together(replica.execute(CALL, "t1", Rooms() if operation == "do" else None, operation))
             assert isinstance(error, InDoubtError) and 600 < (error.retry_after_seconds or 0) <= 900
-        state = "SELECT failures, own_failures, open_attempts, leased_until = throttled_until"
-        assert await first.rows(f"{state} FROM dockyard.external_calls WHERE operation = 'do'") == [(1, 0, 0, True)]
+        assert await first.rows("SELECT open_attempts FROM dockyard.external_calls WHERE operation = 'do'") == [(0,)]
         await first.rows("UPDATE dockyard.external_calls SET throttled_until = now()")
         await second.execute(CALL, "t1", Rooms())
 
@@ -257,12 +256,14 @@ async def test_plans_that_are_cached_for_small_tables_read_no_whole_index(hotels
     async with run_service(service, hotels_url, background_tasks=True, **LONG_TIMEOUTS) as hotels:
         await sagas.run(saga, Rooms(), wait_seconds=WAIT_TIMEOUT_SECONDS)
         if is_analysed:
-            await hotels.rows("ANALYZE dockyard.barrier, dockyard.external_calls, dockyard.sagas, dockyard.saga_log")
+            await hotels.rows(
+                "ANALYZE dockyard.barrier, dockyard.external_calls, dockyard.sagas, dockyard.saga_log, dockyard.jobs"
+            )
         pool = hotels.context.reserved_database.engine
         async with pool.connect() as first, pool.connect() as second:
             plans = "\n".join([await explain_prepared(first), await explain_prepared(second)])
     assert "external_calls_pkey" in plans
-    assert re.findall(r"Index.*Scan.*\n(?!\s*Index Cond: \(+(?:transaction_id|saga_id|saga) =)", plans) == []
+    assert re.findall(r"Index.*Scan.*\n(?!\s*Index Cond: \(+(?:transaction_id|saga_id|saga|id) =)", plans) == []
 
 
 async def explain_prepared(connection: Any) -> str:

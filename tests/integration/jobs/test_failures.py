@@ -1,6 +1,7 @@
-"""One catalogue of failures, for each kind of job that runs an application's function (G9, G15, G16)."""
+"""One catalogue of failures, for saga steps and each kind of job that runs an application's function (G9, G15, G16)."""
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -11,27 +12,51 @@ import httpx
 import pytest
 from sqlalchemy import text
 
-from dockyard import InDoubtError, OverloadedError, Service, Topic, Transaction, UnavailableError
+from dockyard import (
+    Action,
+    ExecutionMode,
+    InDoubtError,
+    OverloadedError,
+    RetryPolicy,
+    Saga,
+    SagaRun,
+    Service,
+    Topic,
+    Transaction,
+    UnavailableError,
+)
 from dockyard.errors import UnknownContractError
 from dockyard.jobs import queue
-from dockyard.jobs.queue import FAILURES_MAX, INTERRUPTIONS_MAX, JobQueue
+from dockyard.jobs.queue import FAILURES_MAX, JobQueue
+from dockyard.jobs.retry_rule import INTERRUPTIONS_MAX
 from dockyard.jobs.table import append_jobs, promote_successors
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import to_job
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
 from tests.conftest import DatabaseFactory
+from tests.integration.participant.test_hold_resolution import EXPIRE_HOLDS, FixedCoordinator
 from tests.jobs import pass_time, run_jobs
 from tests.running_service import LONG_TIMEOUTS, RunningService, run_service
 from tests.server_processes import NAMESPACE
 from tests.unit.saga.test_scheduler import http_error
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
-KINDS = {"timer": "timer:work", "event": "event:notes-notes", "delivery": "external:notes:work"}
-SELECT_STATE = "SELECT failures, parked FROM dockyard.jobs WHERE key = 'a'"
+KINDS = {
+    "timer": "timer:work",
+    "event": "event:notes-notes",
+    "delivery": "external:notes:work",
+    "call": "call:call",
+    "hold": "hold:hold:reserve",
+}
+SELECT_STATE = "SELECT failures, parked FROM dockyard.jobs WHERE split_part(key, ' ', 1) = 'a'"
 SELECT_DELAY = "SELECT round(extract(epoch FROM due_at - failing_since))::int FROM dockyard.jobs"
 COUNT_READ_ROWS = text("SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'jobs'")
 OUTAGES = [
     UnavailableError("down"),
-    InDoubtError("lost"),
+    InDoubtError("lost", code="timeout"),
+    http_error(503),
     http_error(502),
     httpx.ReadError("lost"),
     ExceptionGroup("tasks", [UnavailableError("down"), httpx.ConnectError("refused")]),
@@ -50,6 +75,8 @@ class Note:
 
 
 NOTES = Topic("notes", events=[Note], publishers=["notes"], subscribers=["notes"])
+CALL, HOLD = (Action("notes", name, request=Note, result=Note) for name in ("call", "hold"))
+WAITS = [http_error(429, "900"), OverloadedError("wait", retry_after_seconds=900)]
 
 
 class Worker:
@@ -74,6 +101,13 @@ class Worker:
             raise self.errors[note.key]
         self.done.append(note.key)
 
+    async def echo(self, _: Any, note: Note) -> Note:
+        return note
+
+    async def work_and_echo(self, _: Any, note: Note) -> Note:
+        await self.work(None, note)
+        return note
+
     @asynccontextmanager
     async def run(self, *, background_tasks: bool = False) -> AsyncIterator["Worker"]:
         async def release() -> None:
@@ -84,16 +118,39 @@ class Worker:
         self.command = service.command(name="work")(self.work)
         service.subscribe(NOTES, Note)(self.work)
         service.subscribe_external(NOTES, Note, name="work", timeout_seconds=WAIT_TIMEOUT_SECONDS)(self.work)
-        settings = {"redis_url": self.redis_url, "redis_namespace": NAMESPACE, **LONG_TIMEOUTS}
+        service.external_action(CALL, key_lifetime=None)(self.work_and_echo)
+        hold = service.action(HOLD)(self.echo)
+        hold.try_(self.echo), hold.confirm(self.work), hold.cancel(self.work)
+        settings = {
+            "call_park_after_seconds": 0,
+            "redis_url": self.redis_url,
+            "redis_namespace": NAMESPACE,
+            **LONG_TIMEOUTS,
+        }
         async with run_service(service, self.url, background_tasks=background_tasks, **settings) as self.running:
             yield self
 
     async def add(self, *keys: str) -> None:
+        if self.kind == "hold":
+            return await self._add_holds(keys)
         async with self.running.service.transaction() as tx:
             for key in keys:
                 await self._add(tx, key)
 
+    async def _add_holds(self, keys: tuple[str, ...]) -> None:
+        context = self.running.context
+        context.get(CoordinatorDirectory).add("trips", FixedCoordinator(CoordinatorOutcome.CONFIRM))
+        for key in keys:
+            step = context.ids.new("step")
+            await self.running.execute(HOLD, key, Note(key), step=step, mode=ExecutionMode.RESERVE, coordinator="trips")
+        await self.running.rows(EXPIRE_HOLDS)
+        await context.get(ParticipantRuntime).holds.sweep()
+
     async def _add(self, tx: Transaction, key: str) -> None:
+        if self.kind == "call":
+            command = ActionCommand(CALL, key, request=Note(key), step=tx.new_id("step"))
+            await tx.unit.context.get(ParticipantRuntime).execute_in_unit(tx.unit, [command])
+            return
         if self.kind == "timer":
             tx.schedule(self.command, Note(key), after=timedelta(), key=key)
             return
@@ -126,7 +183,7 @@ async def test_a_bug_parks_only_its_job_until_an_operator_retries_it(worker: Wor
         assert await worker.attempt(FAILURES_MAX - 1) == [(FAILURES_MAX - 1, False)]
         assert await worker.attempt(2) == [(FAILURES_MAX, True)]
         (letter,) = (await worker.running.admin_http.get("/v1/messages")).json()["messages"]
-        assert "http://bank" not in letter["error"]
+        assert (letter["kind"], letter["subject"], "http://bank" in letter["error"]) == (worker.kind, "a", False)
         worker.errors.clear()
         await worker.running.admin_http.post(f"/v1/messages/{letter['message_id']}/retry", json={"justification": "ok"})
         assert await worker.attempt() == []
@@ -146,7 +203,7 @@ async def test_an_outage_never_counts_and_slows_the_attempts_down(worker: Worker
 async def test_the_error_of_a_socket_counts_only_inside_a_transaction(worker: Worker) -> None:
     worker.errors["a"] = ConnectionRefusedError()
     await worker.add("a")
-    assert await worker.attempt() == [(int(worker.kind != "delivery"), False)]
+    assert await worker.attempt() == [(int(worker.kind in {"timer", "event"}), False)]
 
 
 async def test_an_outage_of_one_job_counts_after_a_day(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -160,7 +217,7 @@ async def test_an_outage_of_one_job_counts_after_a_day(worker: Worker, monkeypat
     assert await worker.attempt() == [(1, False)]
 
 
-@pytest.mark.parametrize("error", [http_error(429, "900"), OverloadedError("wait", retry_after_seconds=900)], ids=repr)
+@pytest.mark.parametrize("error", WAITS, ids=repr)
 async def test_a_request_to_wait_is_obeyed_and_counts_after_a_day(worker: Worker, error: Exception) -> None:
     worker.errors["a"] = error
     await worker.add("a")
@@ -187,12 +244,12 @@ async def test_a_job_that_keeps_killing_its_process_is_parked_and_its_neighbour_
         process = JobQueue(worker.running.context)
         process._kinds = worker.running.context.get(JobQueue)._kinds
         claimed.append(jobs := await process._claim(process._kinds))
-        if [job.key for job in jobs] == ["b"]:  # Any process that has claimed `a` dies.
+        if [job.key[0] for job in jobs] == ["b"]:  # Any process that has claimed `a` dies.
             await process._attempt(jobs[0])
             await process._store_results()
     assert [len(jobs) for jobs in claimed] == [2, 2, 1, 1, 1, 1]
-    assert (await worker.attempt(), worker.begun) == ([(0, True)], ["b"])
-    assert [vars(record)["key"] for record in caplog.records if "dead letter" in record.message] == ["a"]
+    assert (await worker.attempt(), worker.begun) == ([(1, True)], ["b"])
+    assert [vars(record)["key"][0] for record in caplog.records if "dead letter" in record.message] == ["a"]
 
 
 async def test_a_shutdown_does_not_count(stopped: Worker) -> None:
@@ -203,9 +260,20 @@ async def test_a_shutdown_does_not_count(stopped: Worker) -> None:
     async with stopped.run(background_tasks=True) as worker:
         await worker.add("a")
         await until(has_begun)
-    assert await worker.running.rows("SELECT open_attempts, failures FROM dockyard.jobs") == [(0, 0)]
+    assert await worker.running.rows("SELECT sum(open_attempts + failures) FROM dockyard.jobs") == [(0,)]
 
 
+@pytest.mark.parametrize("stopped", ["delivery"], indirect=True)
+async def test_the_lease_of_a_running_job_is_renewed(worker: Worker) -> None:
+    await worker.add("a")
+    jobs = worker.running.context.get(JobQueue)
+    await jobs._claim(jobs._kinds)
+    await worker.running.rows("UPDATE dockyard.jobs SET due_at = now()")
+    assert await jobs._claim(jobs._kinds) == []
+    assert await worker.running.rows("SELECT attempt, due_at > now() FROM dockyard.jobs") == [(1, True)]
+
+
+@pytest.mark.parametrize("stopped", ["timer", "event", "delivery"], indirect=True)
 async def test_a_new_claim_fences_the_former_worker(worker: Worker) -> None:
     await worker.add("a")
     jobs = worker.running.context.get(JobQueue)
@@ -225,7 +293,7 @@ async def test_jobs_that_no_release_runs_are_parked_after_the_rollout(worker: Wo
     await database.execute_write(queue.PARK_UNDECLARED, none)
     await pass_time(worker.url, timedelta(hours=1))
     await database.execute_write(queue.PARK_UNDECLARED, {"kinds": [KINDS[worker.kind]]})
-    await worker.running.rows("UPDATE dockyard.jobs SET attempt = 1, due_at = now() WHERE key = 'b'")
+    await worker.running.rows("UPDATE dockyard.jobs SET attempt = 1, due_at = now() WHERE key LIKE 'b%'")
     await database.execute_write(queue.PARK_UNDECLARED, none)  # A replica of another release works on the backlog.
     assert await worker.running.rows(SELECT_STATE) == [(0, False)]
     await pass_time(worker.url, timedelta(hours=1))
@@ -257,3 +325,44 @@ async def test_the_backlog_of_one_key_is_not_read_for_another(worker: Worker) ->
             await worker._add(tx, key)
         await promote_successors(tx.connection, kind, ["a", "gone"])
         assert await tx.connection.scalar(COUNT_READ_ROWS) < 100
+
+
+@pytest.mark.parametrize("step", ["local", "external", "idempotent"])
+async def test_a_saga_parks_for_a_bug_and_waits_for_an_outage(make_database: DatabaseFactory, step: str) -> None:
+    catalogue = {str(number): error for number, error in enumerate([*BUGS, *WAITS, *OUTAGES])}
+    attempts: Counter[str] = Counter()
+    service, saga = Service("notes"), Saga("note", input=Note)
+    retry = RetryPolicy(FAILURES_MAX, 0.001, 0.01)
+
+    async def fail(run: SagaRun[Note]) -> None:
+        attempts[run.input.key] += 1
+        raise catalogue[run.input.key]
+
+    async def work(_: Any, run: SagaRun[Note]) -> None:
+        await fail(run)
+
+    @saga.pivot
+    async def decide(tx: Transaction, run: SagaRun[Note]) -> None: ...
+
+    if step == "idempotent":
+        saga.external(retry=retry, idempotent=True)(fail)
+    else:
+        (saga.local if step == "local" else saga.external)(retry=retry)(work)
+    sagas = service.coordinator(saga)
+    url = await make_database("notes", seed_sql=["SELECT 1"])
+    async with run_service(service, url, background_tasks=True, recovery_min_age_seconds=600, **LONG_TIMEOUTS) as notes:
+        for key in catalogue:
+            await sagas.run(saga, Note(key), wait_seconds=0)
+
+        async def list_parked() -> set[str]:
+            return {
+                key for (key,) in await notes.rows("SELECT input->>'key' FROM dockyard.sagas WHERE status = 'parked'")
+            }
+
+        async def has_failed_often() -> bool:
+            outages = [attempts[key] for key, error in catalogue.items() if error in OUTAGES]
+            return min(outages) > 2 * FAILURES_MAX and len(await list_parked()) >= len(BUGS)
+
+        await until(has_failed_often)
+        assert await list_parked() == {key for key, error in catalogue.items() if error in BUGS}
+    assert [attempts[key] for key in catalogue][: -len(OUTAGES)] == [FAILURES_MAX] * len(BUGS) + [1] * len(WAITS)

@@ -44,7 +44,7 @@ async def test_retrying_a_dead_letter_applies_it_and_unblocks_its_subject(
     admin: httpx.AsyncClient, harness: MessagingHarness
 ) -> None:
     letter, *deferred = await list_all(admin)
-    assert [letter[name] for name in ("event_id", "consumer_group", "subject")] == ["e02", HOTELS_GROUP, "trip_1"]
+    assert [letter[name] for name in ("event_id", "handler", "subject")] == ["e02", HOTELS_GROUP, "trip_1"]
     assert (letter["state"], letter["error"], letter["failures"]) == (
         "dead-lettered",
         "ValueError: cannot process e02",
@@ -89,7 +89,9 @@ async def test_skipping_a_dead_letter_logs_it_without_its_payload_and_unblocks_i
 
     assert (action["action_type"], action["operator"], action["evidence"]) == ("skip", "omar", "ticket 7")
     assert await harness.effects() == ["e01", "e03", "e04"]
-    logged = await harness.rows("SELECT message->>'event_id', data FROM dockyard.message_actions")
+    logged = await harness.rows(
+        "SELECT message->>'event_id', coalesce(message->>'data', message->>'error', '')::bytea FROM dockyard.message_actions"
+    )
     assert [tuple(row) for row in logged] == [("e02", b"")]
 
 

@@ -274,7 +274,11 @@ async def test_a_poison_event_blocks_only_its_key_and_keeps_its_id_when_retried(
         await until(lambda: system.rows("SELECT FROM dockyard.jobs WHERE parked"))
         await system.wait_for(b=[1, 2, 3])
         (letter,) = (await running.admin_http.get("/v1/messages?state=dead-lettered")).json()["messages"]
-        assert (letter["consumer_group"], letter["error"]) == (GROUP, "ValueError: poison")
+        assert (letter["kind"], letter["handler"], letter["error"]) == (
+            "delivery",
+            "notes:export",
+            "ValueError: poison",
+        )
         system.errors.clear()
         retried = await running.admin_http.post(
             f"/v1/messages/{letter['message_id']}/retry", json={"justification": "the receiver is fixed"}

@@ -42,14 +42,15 @@ from tests.integration.participant.visas import (
     Visa,
     create_service,
 )
+from tests.jobs import run_jobs
 from tests.running_service import RunningService, describe, run_service, together
 from tests.waiting import until
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode
 AGE_FAILURES = """
-    UPDATE dockyard.external_calls SET failing_since = failing_since - $1::interval, leased_until = leased_until - $1,
-           attempted_at = attempted_at - $1
+    WITH calls AS (UPDATE dockyard.external_calls SET attempted_at = attempted_at - $1::interval)
+    UPDATE dockyard.jobs SET failing_since = failing_since - $1, due_at = due_at - $1
 """
 
 every_mode = pytest.mark.parametrize("mode", ExecutionMode)
@@ -259,7 +260,7 @@ async def test_a_failing_hook_affects_only_its_own_command(visas: Replica, consu
         "Visa",
         "InvalidRequestError",
         "RejectedError",
-        "InDoubtError",
+        "ManualActionRequiredError",
         "Visa",
     ]
     assert [len(await visas.journal(name)) for name in names] == [2, 0, 0, 1, 2]
@@ -399,11 +400,11 @@ async def test_a_rejected_compensation_stays_unfinished_and_backs_off(visas: Rep
     runtime = visas.running.context.get(ParticipantRuntime)
     assert len((await runtime.get_trail("t1")).active_effects) == 1
     attempts = []
-    for seconds in (800, 100, 120, 150, 150):
+    for seconds in (0, 800, 100, 200, 300):
         await visas.advance(seconds)
         await visas.apply.recover()
         attempts.append(consulate.call_names.count("withdraw"))
-    assert (attempts, consulate.statuses) == ([2, 2, 3, 3, 4], {"withdrawn": 1})
+    assert (attempts, consulate.statuses) == ([2, 3, 3, 4, 4], {"withdrawn": 1})
     assert (await runtime.get_trail("t1")).active_effects == []
 
 
@@ -414,9 +415,7 @@ async def test_recovery_skips_recent_calls_and_continues_after_a_failing_one(url
         await asyncio.gather(*(visas.send(trip=f"t{number}") for number in range(count)))
         await visas.apply.recover()
         assert consulate.statuses == {}
-        await visas.running.rows(
-            "UPDATE dockyard.external_calls SET created_at = now() - interval '601 s', leased_until = now()"
-        )
+        await visas.advance(600)
         consulate.errors_before.append(ZeroDivisionError())
         await visas.apply.recover()
         assert (consulate.statuses, await visas.leftovers()) == ({"issued": count - 1}, ["call"])
@@ -451,8 +450,8 @@ async def test_an_expired_hold_is_resolved_through_the_coordinator(
     await visas.running.rows("UPDATE dockyard.holds SET expires_at = now() - interval '1 s'")
     runtime = visas.running.context.get(ParticipantRuntime)
     runtime.context.get(CoordinatorDirectory).add("trips", FixedCoordinator(outcome))
-    async with asyncio.TaskGroup() as tasks:
-        await runtime.holds.poll("trips", mode, tasks)
+    await runtime.holds.sweep()
+    await run_jobs(runtime.context, "hold:")
     assert (visas.consulate.statuses, await visas.leftovers()) == ({status: 1}, [])
 
 

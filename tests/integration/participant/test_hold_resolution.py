@@ -1,22 +1,18 @@
 """Tests that expired holds and prepared transactions are resolved by the coordinator that created them."""
 
-import asyncio
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Collection, Sequence
 
 import pytest
 
 from dockyard import ExecutionMode
-from dockyard.errors import RejectedError
 from dockyard.execution.barrier import Operation
-from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome, HoldResolver, parse_outcome
+from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome, parse_outcome
 from dockyard.v1 import coordination_pb2
 from tests.integration.edge.servers import closed_port
 from tests.integration.participant.hotels import RESERVE, Rooms, service
 from tests.integration.participant.stub_coordinator import serve_coordinator
+from tests.jobs import run_jobs
 from tests.running_service import RunningService, run_service
 from tests.waiting import until
 
@@ -52,12 +48,12 @@ class FixedCoordinator:
         raise AssertionError("a hold is never pending")
 
 
-async def poll(hotels: RunningService, mode: ExecutionMode, outcome: CoordinatorOutcome) -> list[str]:
+async def poll(hotels: RunningService, outcome: CoordinatorOutcome) -> list[str]:
     """Resolve the expired holds of the coordinator `trips`, and return the ids that it was asked about."""
     coordinator, runtime = FixedCoordinator(outcome), hotels.context.get(ParticipantRuntime)
     runtime.context.get(CoordinatorDirectory).add("trips", coordinator)
-    async with asyncio.TaskGroup() as tasks:
-        await runtime.holds.poll("trips", mode, tasks)
+    await runtime.holds.sweep()
+    await run_jobs(runtime.context, "hold:")
     return coordinator.requested_ids
 
 
@@ -75,12 +71,12 @@ async def test_all_steps_are_resolved_once_after_they_expire_and_are_decided(
 ) -> None:
     for hotel in ("alpha", "beta"):
         await hotels.execute(RESERVE, "t1", Rooms(hotel), step=hotel, mode=mode, coordinator="trips")
-    assert await poll(hotels, mode, outcome) == []
+    assert await poll(hotels, outcome) == []
 
     await hotels.rows(EXPIRE_HOLDS)
-    assert await poll(hotels, mode, CoordinatorOutcome.UNDECIDED) == ["t1"]
-    assert await poll(hotels, mode, outcome) == ["t1"]
-    assert await poll(hotels, mode, outcome) == []
+    assert await poll(hotels, CoordinatorOutcome.UNDECIDED) == ["t1"]
+    assert await poll(hotels, outcome) == ["t1"]
+    assert await poll(hotels, outcome) == []
     late = Operation.CONFIRM if outcome is CoordinatorOutcome.CONFIRM else Operation.UNDO
     await hotels.execute(RESERVE, "t1", None, late, step="alpha", mode=mode, coordinator="trips")
 
@@ -109,7 +105,7 @@ async def test_hold_of_a_prepared_transaction_that_ended_before_a_crash_is_remov
     await hotels.rows(f"{ending} PREPARED 'dockyard/hotels/t1 reserve'")
     await hotels.rows(EXPIRE_HOLDS)
 
-    assert await poll(hotels, PREPARE, outcome) == ["t1"]
+    assert await poll(hotels, outcome) == ["t1"]
     assert await hotels.rows("SELECT FROM dockyard.holds") == []
 
 
@@ -140,60 +136,27 @@ class PartlyUndecidedCoordinator(FixedCoordinator):
         return [CoordinatorOutcome.UNDECIDED if key.startswith("stuck") else self.outcome for key in transaction_ids]
 
 
-@asynccontextmanager
-async def resolving(
-    hotels: RunningService, coordinator: FixedCoordinator, before_execute: Callable[[str], Awaitable[None]]
-) -> AsyncIterator[None]:
-    """Run a hold resolver that awaits `before_execute` with the transaction id of each of its commands."""
-    runtime = hotels.context.get(ParticipantRuntime)
-    hotels.context.get(CoordinatorDirectory).add("trips", coordinator)
-
-    async def execute(command: ActionCommand) -> object:
-        await before_execute(command.transaction_id)
-        return await runtime.execute(command)
-
-    async with asyncio.TaskGroup() as tasks:
-        resolver = tasks.create_task(HoldResolver(hotels.context, runtime.get_action, execute).run())
-        yield
-        resolver.cancel()
-
-
-async def hold_until_resolved(hotels: RunningService, transaction_id: str) -> None:
-    await hotels.execute(RESERVE, transaction_id, Rooms(), mode=HOLD, coordinator="trips", hold_timeout_ms=1)
-
-    async def is_resolved() -> bool:
-        return (transaction_id, "confirm") in await hotels.rows(SELECT_PHASES)
-
-    await until(is_resolved)
-
-
-@pytest.mark.parametrize("fault", ["undecided", "rejects", "raises", "hangs"])
-async def test_holds_that_cannot_be_resolved_do_not_block_later_ones(hotels: RunningService, fault: str) -> None:
-    async def misbehave(transaction_id: str) -> None:
-        if not transaction_id.startswith("stuck"):
-            return
-        if fault == "hangs":
-            await asyncio.Event().wait()
-        raise RejectedError("no") if fault == "rejects" else OSError("a bug")
-
+async def test_undecided_holds_do_not_block_later_ones(hotels: RunningService) -> None:
     await hotels.rows(INSERT_STUCK_HOLDS)
-    coordinator_class = PartlyUndecidedCoordinator if fault == "undecided" else FixedCoordinator
-    async with resolving(hotels, coordinator_class(CoordinatorOutcome.CONFIRM), misbehave):
-        await hold_until_resolved(hotels, "t1")
-        await hold_until_resolved(hotels, "t2")
+    await hotels.execute(RESERVE, "t1", Rooms(), mode=HOLD, coordinator="trips")
+    await hotels.rows(EXPIRE_HOLDS)
+    hotels.context.get(CoordinatorDirectory).add("trips", PartlyUndecidedCoordinator(CoordinatorOutcome.CONFIRM))
+    await hotels.context.get(ParticipantRuntime).holds.sweep()
+    assert await hotels.rows("SELECT key FROM dockyard.jobs") == [("t1 reserve",)]
 
 
-async def test_failed_confirm_is_retried(hotels: RunningService) -> None:
-    attempts: Counter[str] = Counter()
-
-    async def fail_once(transaction_id: str) -> None:
-        attempts[transaction_id] += 1
-        if attempts[transaction_id] == 1:
-            raise OSError("reset")
-
-    async with resolving(hotels, FixedCoordinator(CoordinatorOutcome.CONFIRM), fail_once):
-        await hold_until_resolved(hotels, "t1")
-    assert attempts == {"t1": 2}
+async def test_the_dead_letter_of_a_hold_goes_when_the_coordinator_ends_the_hold(hotels: RunningService) -> None:
+    await hotels.execute(RESERVE, "t1", Rooms(), mode=HOLD, coordinator="trips")
+    await hotels.rows(EXPIRE_HOLDS)
+    coordinator, holds = FixedCoordinator(CoordinatorOutcome.CONFIRM), hotels.context.get(ParticipantRuntime).holds
+    hotels.context.get(CoordinatorDirectory).add("trips", coordinator)
+    await holds.sweep()
+    await hotels.rows("UPDATE dockyard.jobs SET parked = true")
+    await holds.sweep()
+    assert (coordinator.requested_ids, await hotels.rows("SELECT parked FROM dockyard.jobs")) == (["t1"], [(True,)])
+    await hotels.execute(RESERVE, "t1", None, Operation.CONFIRM, mode=HOLD, coordinator="trips")
+    await holds.sweep()
+    assert await hotels.rows("SELECT FROM dockyard.jobs") == []
 
 
 def test_unknown_outcome_is_parsed_as_undecided() -> None:

@@ -24,7 +24,6 @@ from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS
 from dockyard.errors import StartupError
 from dockyard.execution.barrier import Operation
 from dockyard.participant.external.action import ExternalActionHandler
-from dockyard.participant.external.call_table import CALLS_BACKLOG
 from dockyard.participant.retention import ActionKeyPurge
 from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory
@@ -35,16 +34,16 @@ from tests.event_delivery import deliver, read_outbox
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate, create_service
 from tests.integration.participant.test_retention import EndedExcept, age
 from tests.integration.participant.visas import APPLY, TRIPS, Application, TripCancelled, Visa
-from tests.jobs import pass_time
+from tests.jobs import PASS_TIME
 from tests.participant_commands import make_command, send_batch, summarise
 from tests.running_service import RunningService, describe, run_service, together
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 DO, UNDO = Operation.DO, Operation.UNDO
-ADVANCE = """
-    UPDATE dockyard.external_calls SET pending_since = pending_since - $1::interval, poll_at = poll_at - $1,
-           pending_until = pending_until - $1, leased_until = leased_until - $1, attempted_at = attempted_at - $1,
-           first_attempted_at = first_attempted_at - $1
+ADVANCE = f"""
+    WITH jobs AS ({PASS_TIME})
+    UPDATE dockyard.external_calls SET pending_since = pending_since - $1, pending_until = pending_until - $1,
+           attempted_at = attempted_at - $1, first_attempted_at = first_attempted_at - $1
 """
 
 
@@ -85,7 +84,6 @@ class Replica:
 
     async def advance(self, duration: timedelta) -> None:
         await self.running.rows(ADVANCE, duration)
-        await pass_time(self.running.url, duration)
 
     async def count_calls_after(self, duration: timedelta) -> int:
         """Let time pass, run the background work, and return the number of calls that it has made."""
@@ -106,14 +104,14 @@ class Replica:
     async def leftovers(self) -> list[str]:
         rows = await self.running.rows(
             "SELECT operation FROM dockyard.external_calls UNION ALL SELECT 'wake' FROM dockyard.jobs"
+            " WHERE kind LIKE 'wake:%'"
             " UNION ALL SELECT 'event' FROM dockyard.deferred_events ORDER BY 1"
         )
         return [kind for (kind,) in rows]
 
     async def backlog(self) -> int:
-        """Return the number of calls that the backlog monitor and the audit both report."""
-        ((_, _, count, _),) = await self.running.rows(CALLS_BACKLOG.text)
-        assert await self.running.rows(COUNT_EXTERNAL_CALLS.text) == [(count,)]
+        """Return the number of calls that the audit waits for."""
+        ((count,),) = await self.running.rows(COUNT_EXTERNAL_CALLS.text)
         return int(count)
 
     async def trail(self) -> list[str]:

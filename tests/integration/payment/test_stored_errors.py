@@ -14,8 +14,10 @@ from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import serve_payment
 from tests.integration.payment.test_api import payment_body, post, provider_net_amounts
 from tests.integration.payment.test_payment_provider import authorise_payment, build_payment, open_provider
+from tests.jobs import run_jobs
 from tests.running_service import parse_problem, rows
 from tests.tokens import bearer
+from tests.waiting import until
 
 
 def start_fault(error: str) -> None:
@@ -94,8 +96,13 @@ async def test_an_operator_resolves_a_charge_and_its_refund_follows(
         await post(payment, "/v1/payments", body)
         provider_fault().end()
         start_fault("forbidden")
-        codes = [parse_problem(await post(payment, "/v1/payments", body))[1] for _ in range(6)]
-        assert codes == ["provider-rejected"] * 5 + ["call-parked"]
+        assert parse_problem(await post(payment, "/v1/payments", body))[1] == "provider-rejected"
+
+        async def is_parked() -> bool:
+            await run_jobs(service.context)
+            return parse_problem(await post(payment, "/v1/payments", body))[1] == "call-parked"
+
+        await until(is_parked)
         assert parse_problem(await post(payment, "/v1/transactions/t1/refund"))[1] == "call-parked"
         assert (
             await rows(database, "SELECT FROM dockyard.external_calls WHERE position('secret' IN argument) > 0") == []

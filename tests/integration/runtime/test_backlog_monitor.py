@@ -7,7 +7,6 @@ import pytest
 from dockyard.choreography.tracked_rows import CHOREOGRAPHY_BACKLOG
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.db.database import Database
-from dockyard.participant.external.call_table import CALLS_BACKLOG
 from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.runtime.clock import SystemClock
 from dockyard.saga.runtime import SAGA_BACKLOG
@@ -49,17 +48,6 @@ CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int
         ),
         ServiceHealthMetrics({"holds": 40, "prepared transactions": 0}),
         {"holds": 1, "prepared transactions": 0},
-    ),
-    "payment": (
-        (CALLS_BACKLOG,),
-        (
-            """
-            INSERT INTO dockyard.external_calls
-            VALUES ('ord_1', 's', 'do', 's', 'immediate', '', 0, '', 'execute', '', true, now() - interval '60 s')
-            """,
-        ),
-        ServiceHealthMetrics({"external calls": 60}),
-        {"external calls": 1},
     ),
 }
 

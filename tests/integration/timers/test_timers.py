@@ -223,7 +223,7 @@ async def test_a_failing_timer_becomes_a_dead_letter(
     replica.is_repaired = True
     body = {"justification": "repaired"} | ({"evidence": "sent by hand"} if action == "skip" else {})
     response = await running.admin_http.post(f"/v1/messages/{letter['message_id']}/{action}", json=body)
-    assert (response.json()["consumer_group"], response.json()["subject"]) == ("timers", "a")
+    assert (response.json()["kind"], response.json()["subject"]) == ("timer", "a")
     await fire(running)
     assert await sent(running.url) == [("a", note)] * (action == "retry")
     assert await running.rows("TABLE dockyard.jobs") == []

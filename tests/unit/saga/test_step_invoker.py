@@ -135,7 +135,7 @@ async def test_timeout_error_of_a_step_is_not_reported_as_a_missing_response() -
     entry = await attempt(remote("confirm"), FakeParticipant(time_out))
 
     assert isinstance(entry, StepFailed)
-    assert entry.message == "internal: TimeoutError: the disk is slow"
+    assert entry.message == "call-failed: TimeoutError"
 
 
 @pytest.mark.parametrize(

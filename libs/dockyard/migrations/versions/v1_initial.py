@@ -143,8 +143,7 @@ MESSAGING = (
         justification text COLLATE "C" NOT NULL CHECK (justification <> ''),
         evidence text COLLATE "C" NOT NULL CHECK (evidence <> '' OR action_type <> 'skip'),
         at timestamptz NOT NULL DEFAULT now(),
-        message jsonb NOT NULL,
-        data bytea NOT NULL
+        message jsonb NOT NULL
     )
     """,
     "CALL dockyard.make_append_only('dockyard.message_actions')",
@@ -176,6 +175,8 @@ JOBS = (
     "CREATE INDEX jobs_to_claim ON dockyard.jobs (kind, due_at, id) WHERE due_at IS NOT NULL AND NOT parked",
     "CREATE INDEX jobs_suspects ON dockyard.jobs (due_at) WHERE open_attempts >= 2",
     "CREATE INDEX jobs_by_schedule ON dockyard.jobs (scheduled_at, id)",
+    # See `dockyard.jobs.suspects`.
+    'CREATE TABLE dockyard.interruptions (work text COLLATE "C" PRIMARY KEY, count int NOT NULL)',
 )
 
 EVENT_SOURCING = (
@@ -474,25 +475,18 @@ PARTICIPANTS = (
         argument bytea NOT NULL,
         attempted boolean NOT NULL,
         created_at timestamptz NOT NULL DEFAULT now(),
-        -- These five columns are NULL unless the call is pending.
+        -- These four columns are NULL unless the call is pending.
         pending_since timestamptz,
         pending_until timestamptz,
         pending_message text COLLATE "C",
         pending_details bytea,
-        poll_at timestamptz,
         reference text COLLATE "C" NOT NULL DEFAULT '',
-        leased_until timestamptz NOT NULL DEFAULT '-infinity',
         refreshes bigint NOT NULL DEFAULT 0,
-        -- A call gets its id at its first failure, from the sequence of the jobs.
-        call_id bigint,
-        error text COLLATE "C" NOT NULL DEFAULT '',
-        failures int NOT NULL DEFAULT 0,
-        own_failures int NOT NULL DEFAULT 0,
-        failing_since timestamptz,
+        -- The job that finishes the call. It has the due time, the counted failures and the last error.
+        job_id bigint NOT NULL DEFAULT nextval('dockyard.jobs_id_seq'),
         failed_at timestamptz,
         -- No attempt begins before this time, which the outside system has named.
         throttled_until timestamptz,
-        parked boolean NOT NULL DEFAULT false,
         -- The attempts that have begun and not ended, and when the last one began.
         open_attempts int NOT NULL DEFAULT 0,
         attempted_at timestamptz NOT NULL DEFAULT now(),
@@ -502,8 +496,6 @@ PARTICIPANTS = (
         PRIMARY KEY (transaction_id, step, operation)
     )
     """,
-    "CREATE INDEX external_calls_failed ON dockyard.external_calls (call_id) WHERE call_id IS NOT NULL",
-    "CREATE INDEX external_calls_by_poll ON dockyard.external_calls (poll_at)",
 )
 
 CHOREOGRAPHIES = (

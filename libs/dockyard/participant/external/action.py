@@ -2,12 +2,10 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from functools import partial
 from typing import Any, TypeVar
 
 from dockyard.core.context import ServiceContext
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.errors import PendingError, RejectedError, StartupError
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import from_outcome, to_result
@@ -17,12 +15,12 @@ from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand, Pending
 from dockyard.participant.audit_trail import ActionLabels
 from dockyard.participant.commands import PrefetchFunction
-from dockyard.participant.external.call_table import CALLS_BACKLOG, UnfinishedCall
+from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall
 from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
 from dockyard.participant.external.pending import WAKE_KIND, declare_wakes, request_poll
 from dockyard.participant.external.plan import CallKind
-from dockyard.participant.external.recovery import CallRecovery
+from dockyard.participant.external.recovery import declare_recovery
 from dockyard.participant.external.resolution import CallResolver
 from dockyard.participant.external.transactions import AttemptRunning, Waiting
 from dockyard.participant.runtime import RegisteredAction
@@ -180,7 +178,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
             step: The `call.step`. By default, all of the action's calls in that distributed transaction are refreshed.
         """
         await request_poll(tx.connection, self.action.name, transaction_id, step)
-        tx.after_commit(tx.unit.context.get(self._create_recovery).notify)
+        tx.after_commit(tx.unit.context.get(JobQueue).wake)
 
     def before(self, hook: Hook[RequestT]) -> Hook[RequestT]:
         """Declare `async def hook(tx, request)`, which commits before the action or its try phase is first called.
@@ -214,9 +212,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
                 f" {self._functions.decorator_name(CallKind.POLL)}, which reads the state by `call.reference`"
             )
         super().start(context)
-        context.get(_start_backlog_monitor)
         context.get(CallResolver).executors[self.action.name] = context.get(self._create_executor)
-        context.add_task(context.get(self._create_recovery).run)
+        declare_recovery(context, context.get(self._create_executor))
         context.get(declare_wakes)
 
     @property
@@ -238,8 +235,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
             Pending() if isinstance(item, UnfinishedCall | Waiting | AttemptRunning) else from_outcome(item, codec)
             for item in progress
         ]
-        pending = [command for command, outcome in zip(commands, outcomes, strict=True) if isinstance(outcome, Pending)]
-        unit.after_commit(partial(unit.context.get(self._create_recovery).enqueue, pending))
+        unit.after_commit(unit.context.get(JobQueue).wake)
         return outcomes
 
     async def recover(self) -> None:
@@ -248,9 +244,9 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         This repeats the calls that have been in doubt for `RECOVERY_MIN_AGE_SECONDS` and are not in backoff or parked,
         makes the polls that are due, and tells coordinators about the results.
         """
-        context = self._get_context()
-        await context.get(self._create_recovery).run_once()
-        await context.get(JobQueue).run_due(WAKE_KIND)
+        jobs = self._get_context().get(JobQueue)
+        await jobs.run_due(KIND_PREFIX + self.action.name)
+        await jobs.run_due(WAKE_KIND)
 
     def _has_phase(self, phase: str) -> bool:
         return phase in self._functions.by_kind
@@ -262,10 +258,3 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     def _create_executor(self, context: ServiceContext) -> ExternalExecutor:
         has_hooks = self._functions.has_hooks or self._finder is not None
         return ExternalExecutor(context, self._functions, has_hooks=has_hooks, is_private=self.is_private)
-
-    def _create_recovery(self, context: ServiceContext) -> CallRecovery:
-        return CallRecovery(context, context.get(self._create_executor))
-
-
-def _start_backlog_monitor(context: ServiceContext) -> None:
-    context.add_task(BacklogMonitor(context.database, [CALLS_BACKLOG], context.clock).run)

@@ -1,7 +1,7 @@
 """The `external_calls` table: the commands of external actions that have begun and have no result yet.
 
-A row holds everything that is needed to finish its command after a crash, and is deleted when the result is stored. The
-idempotency record of a step's action serves as the lock of that step.
+A row holds everything that is needed to finish its command after a crash, and is deleted when the result is stored. So
+is its job. The idempotency record of a step's action serves as the lock of that step.
 """
 
 import math
@@ -10,23 +10,29 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from msgspec.structs import replace
+from opentelemetry.trace import get_current_span
 from sqlalchemy import text
 
 from dockyard.core.context import SHORT_LOCK_TIMEOUT_SECONDS, ServiceContext, write_own_rows
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection, Rows
-from dockyard.errors import LockTimeoutError
+from dockyard.errors import LockTimeoutError, NotRepeatableError
 from dockyard.execution.barrier import BarrierKey, Operation
 from dockyard.execution.fingerprints import Fingerprint
 from dockyard.execution.postgres_barrier import may_be_purged_sql
 from dockyard.execution.results import NO_EFFECT, PendingAnswer, StoredResult
-from dockyard.messaging.dead_letters import FORGET_CALL_FAILURES
+from dockyard.jobs.table import RESTART_SQL
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
+from dockyard.payloads import to_safe_text
+from dockyard.resilience.failure_classification import requested_wait_seconds
 from dockyard.runtime.batching import Batcher
+from dockyard.telemetry.tracing import format_traceparent
+
+KIND_PREFIX = "call:"
 
 _WRITTEN = "transaction_id, step, operation, mode, coordinator, hold_timeout_ms, fingerprint, kind, argument, attempted"
 _WRITTEN_ARRAYS = """
@@ -34,22 +40,33 @@ _WRITTEN_ARRAYS = """
     :attempted
 """
 _WRITTEN_PARAMETERS = (
-    *text_arrays("transaction_ids", "steps", "operations", "modes", "coordinators", "kinds", "actions"),
+    *text_arrays("transaction_ids", "steps", "operations", "modes", "coordinators", "kinds", "actions", "traceparents"),
     *bytea_arrays("fingerprints", "arguments"),
     *integer_arrays("timeouts_ms"),
     *boolean_arrays("attempted"),
 )
 COLUMNS = f"""
-    {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false), parked, restarts,
+    {_WRITTEN}, refreshes, pending_until IS NOT NULL, coalesce(pending_until <= now(), false),
+    coalesce((SELECT parked FROM dockyard.jobs WHERE id = job_id), false), restarts,
     CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END,
     coalesce(extract(epoch FROM now() - first_attempted_at)::float8, '-infinity'), reference,
-    coalesce(extract(epoch FROM throttled_until - now())::float8, 0)
-"""
-# The calls that should be making progress: a pending one is left out until its poll is due, and so is a parked step.
-IS_ACTIVE = """
-    (poll_at IS NULL OR poll_at <= now()) AND NOT parked AND (kind IS NOT NULL OR (transaction_id, step) NOT IN (
-        SELECT transaction_id, step FROM dockyard.external_calls WHERE call_id IS NOT NULL AND parked))
-"""
+    coalesce(extract(epoch FROM throttled_until - now())::float8, 0),
+    coalesce(extract(epoch FROM now() - failed_at)::float8, 0)
+"""  # noqa: S608  # Only a constant is interpolated.
+_ADD_JOBS = f"""
+    INSERT INTO dockyard.jobs (id, kind, key, attributes, traceparent, due_at)
+    SELECT job_id, '{KIND_PREFIX}' || action, concat_ws(' ', transaction_id, step, operation),
+           jsonb_build_object('subject', transaction_id, 'step', step, 'operation', operation), traceparent,
+           now() + make_interval(secs => :delay_seconds)
+      FROM written JOIN new USING (transaction_id, step, operation)
+"""  # noqa: S608  # Only a constant is interpolated.
+# Restarts the jobs of the commands that wait for another call of the given steps.
+_RELEASE = f"""
+    UPDATE dockyard.jobs SET {RESTART_SQL}, scheduled_at = now(), due_at = now() WHERE id = ANY(ARRAY(
+        SELECT waiting.job_id FROM {{steps}}, LATERAL (
+            SELECT job_id FROM dockyard.external_calls
+             WHERE (transaction_id, step) = (ended.transaction_id, ended.step) AND kind IS NULL OFFSET 0) AS waiting))
+"""  # noqa: S608  # Only a constant is interpolated.
 # The first condition is redundant. Without it, a table whose statistics say that it is empty may be read in full.
 _IN_STEPS = """
     transaction_id = ANY(:transaction_ids)
@@ -83,18 +100,23 @@ SELECT_CALLS = text(f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_S
 # Open attempts that are older than `:attempt_seconds` have crashed, and are no longer counted.
 UPSERT_CALLS = text(
     f"""
-    INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
-    SELECT {_WRITTEN}, action, new_attempts,
-           CASE WHEN attempted OR key_age > 0 THEN now() - make_interval(secs => key_age) END
-      FROM unnest({_WRITTEN_ARRAYS}, :actions, :new_attempts, CAST(:key_ages AS float8[]))
-           AS calls ({_WRITTEN}, action, new_attempts, key_age)
-    ON CONFLICT (transaction_id, step, operation) DO UPDATE
-       SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
-           open_attempts = excluded.open_attempts + CASE
-               WHEN external_calls.attempted_at > now() - make_interval(secs => :attempt_seconds)
-               THEN external_calls.open_attempts ELSE 0 END,
-           first_attempted_at = coalesce(external_calls.first_attempted_at, excluded.first_attempted_at),
-           attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
+    WITH new AS (
+        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions, :traceparents, :new_attempts, CAST(:key_ages AS float8[]))
+                   AS new ({_WRITTEN}, action, traceparent, new_attempts, key_age)
+    ), written AS (
+        INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
+        SELECT {_WRITTEN}, action, new_attempts,
+               CASE WHEN attempted OR key_age > 0 THEN now() - make_interval(secs => key_age) END FROM new
+        ON CONFLICT (transaction_id, step, operation) DO UPDATE
+           SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
+               open_attempts = excluded.open_attempts + CASE
+                   WHEN external_calls.attempted_at > now() - make_interval(secs => :attempt_seconds)
+                   THEN external_calls.open_attempts ELSE 0 END,
+               first_attempted_at = coalesce(external_calls.first_attempted_at, excluded.first_attempted_at),
+               attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
+        RETURNING transaction_id, step, operation, job_id
+    )
+    {_ADD_JOBS} ON CONFLICT DO NOTHING
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*_WRITTEN_PARAMETERS, *integer_arrays("new_attempts"))
 # Claims the keys of the actions that have no record yet, and begins their first attempts. It skips the others.
@@ -102,7 +124,7 @@ UPSERT_CALLS = text(
 BEGIN_NEW_CALLS = text(
     f"""
     WITH new AS (
-        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions) AS new ({_WRITTEN}, action)
+        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions, :traceparents) AS new ({_WRITTEN}, action, traceparent)
          WHERE (SELECT set_config('lock_timeout', '{SHORT_LOCK_TIMEOUT_SECONDS} s', true)) IS NOT NULL
            AND NOT {may_be_purged_sql("transaction_id")} AND (
                SELECT true FROM dockyard.barrier
@@ -113,20 +135,23 @@ BEGIN_NEW_CALLS = text(
         SELECT transaction_id, step, 'do', fingerprint, 'do', mode, action, coordinator FROM new
          ORDER BY transaction_id COLLATE "C", step COLLATE "C"
         ON CONFLICT DO NOTHING RETURNING transaction_id, step
-    )
-    INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
-    SELECT {_WRITTEN}, action, 1, now() FROM new JOIN claimed USING (transaction_id, step)
-    RETURNING transaction_id, step
+    ), written AS (
+        INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
+        SELECT {_WRITTEN}, action, 1, now() FROM new JOIN claimed USING (transaction_id, step)
+        RETURNING transaction_id, step, operation, job_id
+    ), jobs AS ({_ADD_JOBS})
+    SELECT transaction_id, step FROM written
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*_WRITTEN_PARAMETERS)
-# Replaces unfinished calls with their results. It locks each step and then its call, as `LOCK_UNFINISHED` does.
+# Replaces unfinished calls with their results, and makes the commands due that have waited for them.
+# It locks each step and then its call, as `LOCK_UNFINISHED` does.
 # The coordinator of a call that was pending or has failed must be told, because its saga may be waiting or parked. A
 # call that an event has started publishes its result instead. The retention period of such a call's idempotency record
 # starts again, because the call may have been unfinished for longer.
 _END_CALLS = """
     WITH ended AS MATERIALIZED (
-        SELECT given.*, calls.coordinator, pending_since, pending_message,
-               greatest(pending_until, CASE WHEN call_id IS NOT NULL THEN now() + '1 day' END) AS tell_until
+        SELECT given.*, calls.coordinator, pending_since, pending_message, job_id,
+               greatest(pending_until, CASE WHEN failed_at IS NOT NULL THEN now() + '1 day' END) AS tell_until
           FROM unnest(:transaction_ids, :steps, :operations, :results)
                AS given (transaction_id, step, operation, result)
          CROSS JOIN LATERAL (
@@ -138,6 +163,10 @@ _END_CALLS = """
         DELETE FROM dockyard.external_calls AS calls USING ended
          WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
            AND calls.transaction_id = ANY(:transaction_ids)
+    ), finished AS (
+        DELETE FROM dockyard.jobs WHERE id = ANY(ARRAY(SELECT job_id FROM ended))
+    ), released AS (
+        {release} AND id <> ALL(ARRAY(SELECT job_id FROM ended))
     ), stored AS (
         UPDATE dockyard.barrier
            SET result = CASE barrier.operation WHEN ended.operation THEN ended.result ELSE barrier.result END,
@@ -159,22 +188,25 @@ _END_CALLS = """
     SELECT transaction_id, step, operation, pending_since, pending_message FROM ended
 """
 END_CALLS, END_SIMPLE_CALLS = (
-    text(_END_CALLS.format(condition=condition, waiting=waiting)).bindparams(
+    text(_END_CALLS.format(condition=condition, waiting=waiting, release=_RELEASE.format(steps="ended"))).bindparams(
         *text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results")
     )
     for condition, waiting in (("true", ""), ("pending_since IS NULL", "SKIP LOCKED"))
 )
 RELEASE_WAITING = text(
-    f"UPDATE dockyard.external_calls SET leased_until = '-infinity', {FORGET_CALL_FAILURES}"  # noqa: S608
-    f" WHERE {_IN_STEPS} AND error <> ''"
+    _RELEASE.format(steps="unnest(:transaction_ids, :steps) AS ended (transaction_id, step)")
 ).bindparams(*text_arrays("transaction_ids", "steps"))
-# For the backlog monitor: the age of the oldest unfinished call, their number, and the number of parked calls.
-CALLS_BACKLOG = text(
-    f"""
-    SELECT 'external calls', coalesce(extract(epoch FROM now() - min(coalesce(poll_at, created_at))), 0)::float8,
-           count(*), (SELECT count(*) FROM dockyard.external_calls WHERE call_id IS NOT NULL AND parked)
-      FROM dockyard.external_calls WHERE {IS_ACTIVE}
-    """  # noqa: S608  # Only constants are interpolated.
+RECORD_FAILURE = text(
+    """
+    WITH call AS (
+        UPDATE dockyard.external_calls
+           SET failed_at = now(), open_attempts = greatest(open_attempts - :ended, 0),
+               throttled_until = now() + make_interval(secs => nullif(CAST(:wait_seconds AS float8), 0))
+         WHERE (transaction_id, step, operation) = (:transaction_id, :step, :operation) RETURNING job_id
+    )
+    UPDATE dockyard.jobs SET parked = true, error = :final_error, scheduled_at = least(scheduled_at, now())
+      FROM call WHERE id = job_id AND :final_error <> ''
+    """
 )
 
 
@@ -196,6 +228,7 @@ class UnfinishedCall:
         key_age_seconds: The time since the first attempt with the call's key began. Minus infinity before that.
         reference: What the first pending answer has stored for the polls.
         throttled_seconds: If positive, the outside system has asked that no attempt begins for this long.
+        failure_age_seconds: The time since the last failed attempt, or 0.
     """
 
     command: ActionCommand
@@ -211,6 +244,7 @@ class UnfinishedCall:
     key_age_seconds: float = -math.inf
     reference: str = ""
     throttled_seconds: float = 0.0
+    failure_age_seconds: float = 0.0
 
     @property
     def success(self) -> StoredResult:
@@ -260,7 +294,8 @@ class CallWriter:
         )
 
     async def _begin(self, calls: Sequence[UnfinishedCall]) -> list[bool]:
-        values = {**_call_columns(calls), "attempted": [True] * len(calls)}
+        values: dict[str, Any] = {**_call_columns(calls), "attempted": [True] * len(calls)}
+        values["delay_seconds"] = self._context.settings.recovery_min_age_seconds
         try:
             begun = set(map(tuple, await write_own_rows(self._context, BEGIN_NEW_CALLS, values)))
         except LockTimeoutError:  # Another transaction is claiming one of the keys, which must not delay the others.
@@ -295,6 +330,14 @@ async def load_steps(connection: Connection, commands: Sequence[ActionCommand]) 
     return steps
 
 
+async def load_calls(
+    connection: Connection, action: Action[Any, Any], transaction_id: str, step: str
+) -> dict[Operation, UnfinishedCall]:
+    """Return the unfinished calls of one step, by operation."""
+    rows = await connection.execute(SELECT_CALLS, {"transaction_ids": [transaction_id], "steps": [step]})
+    return {Operation(row.operation): to_call(action, row) for row in rows}
+
+
 async def lock_unfinished(
     connection: Connection, commands: Sequence[ActionCommand]
 ) -> dict[BarrierKey, PendingAnswer | None]:
@@ -310,9 +353,17 @@ async def end_calls(
 
 
 async def save_calls(
-    connection: Connection, calls: Collection[UnfinishedCall], attempt_seconds: float, *, will_call: bool = False
+    connection: Connection,
+    calls: Collection[UnfinishedCall],
+    attempt_seconds: float,
+    delay_seconds: float,
+    *,
+    will_call: bool = False,
 ) -> None:
-    """Insert or update unfinished calls. With `will_call`, an attempt of each begins, unless it must wait."""
+    """Insert or update unfinished calls. The job of a new one is due after `delay_seconds`.
+
+    With `will_call`, an attempt of each begins, unless it must wait.
+    """
     if not calls:
         return
     begins = [will_call and bool(call.kind) and not call.is_parked and call.throttled_seconds <= 0 for call in calls]
@@ -322,13 +373,28 @@ async def save_calls(
         "new_attempts": list(map(int, begins)),
         "key_ages": [max(call.key_age_seconds, 0.0) for call in calls],
         "attempt_seconds": attempt_seconds,
+        "delay_seconds": delay_seconds,
     }
     await connection.execute(UPSERT_CALLS, values)
 
 
 async def release_waiting(connection: Connection, commands: Sequence[ActionCommand]) -> None:
-    """End the backoff or parking of the commands that have waited for these pending actions, which now have results."""
-    await connection.execute(RELEASE_WAITING, step_columns(commands))
+    """Make the commands due that have waited for these actions, which are now pending and can be cancelled."""
+    if commands:
+        await connection.execute(RELEASE_WAITING, step_columns(commands))
+
+
+async def record_failure(connection: Connection, key: BarrierKey, error: Exception, *, ends_attempt: bool) -> None:
+    """Record that an attempt has failed. The call is throttled or parked at once if the error asks for that."""
+    values = {
+        "transaction_id": key.transaction_id,
+        "step": key.step,
+        "operation": key.operation.value,
+        "ended": int(ends_attempt),
+        "wait_seconds": requested_wait_seconds(error),
+        "final_error": to_safe_text(error.message) if isinstance(error, NotRepeatableError) else "",
+    }
+    await connection.execute(RECORD_FAILURE, values)
 
 
 def _to_pending_answers(rows: Rows) -> dict[BarrierKey, PendingAnswer | None]:
@@ -343,6 +409,7 @@ def _call_columns(calls: Collection[UnfinishedCall]) -> dict[str, list[Any]]:
     return {
         **_key_columns(commands),
         "actions": [command.action.name for command in commands],
+        "traceparents": [format_traceparent(get_current_span(command.trace_context)) for command in commands],
         "modes": [command.mode.value for command in commands],
         "coordinators": [command.coordinator for command in commands],
         "timeouts_ms": [command.hold_timeout_ms for command in commands],

@@ -15,6 +15,8 @@ from dockyard.errors import (
     DockyardError,
     HandlerTimeoutError,
     InDoubtError,
+    ManualActionRequiredError,
+    NotRepeatableError,
     PendingError,
     RejectedError,
     UnavailableError,
@@ -25,12 +27,9 @@ from dockyard.execution.results import Outcome, StoredResult, encode_result, to_
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import Invocation, run_handler
 from dockyard.participant.action_command import ActionCommand, OutcomeListeners
-from dockyard.participant.external.call_table import CallWriter, UnfinishedCall
-from dockyard.participant.external.failures import FailureRecorder, parked_error
+from dockyard.participant.external.call_table import CallWriter, UnfinishedCall, record_failure
 from dockyard.participant.external.functions import (
     DeclaredFunctions,
-    ManualActionRequiredError,
-    NotRepeatableError,
     decode_argument,
     identify_call,
 )
@@ -45,7 +44,11 @@ from dockyard.participant.external.transactions import (
     Waiting,
 )
 from dockyard.participant.two_phase import TwoPhaseResource
-from dockyard.resilience.failure_classification import requested_wait_seconds, throttled_error
+from dockyard.resilience.failure_classification import (
+    describe_without_text,
+    throttled_error,
+    to_outage,
+)
 from dockyard.runtime.failpoints import failpoint
 from dockyard.runtime.request_metadata import collect_failed_attempts, current_request, use_request_metadata
 from dockyard.runtime.single_flight import SingleFlight
@@ -81,14 +84,13 @@ class ExternalExecutor:
     Attributes:
         functions: What the service has declared.
         recorder: Writes the intents and results.
-        failures: Writes the failed attempts.
     """
 
     def __init__(
         self, context: ServiceContext, functions: DeclaredFunctions, *, has_hooks: bool, is_private: bool
     ) -> None:
         self.recorder = CallRecorder(functions)
-        self.failures = FailureRecorder(context)
+        self._answered_at: dict[CallKind | None, float] = {}
         self._context = context
         self.functions = functions
         self._calls_in_flight = 0
@@ -133,6 +135,13 @@ class ExternalExecutor:
         key = command.key, command.mode, command.coordinator or command.claim_request.fingerprint.stored
         return await self._single_flight.run(key, partial(self._run, command, deadline_at))
 
+    def has_answered(self, call: UnfinishedCall, since: float) -> bool:
+        """Return whether a call's function has worked for any call since a monotonic time."""
+        return self._answered_at.get(self._function_for(call), -math.inf) > since
+
+    def _function_for(self, call: UnfinishedCall) -> CallKind | None:
+        return CallKind.POLL if call.reference and CallKind.POLL in self.functions.by_kind else call.kind
+
     async def _drain(self) -> None:
         self._is_draining = True
         await self._single_flight.drain()
@@ -143,7 +152,7 @@ class ExternalExecutor:
             progress = await self._begin(command, deadline_at)
             if isinstance(progress, Exception):
                 raise progress
-            with _reporting_in_doubt(command):
+            with reporting_in_doubt(command.action.name, command.transaction_id):
                 # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
                 # The action becomes pending at most once. Every attempt has a deadline, and a failing call is parked.
                 while isinstance(progress, Waiting | AttemptRunning):
@@ -192,7 +201,7 @@ class ExternalExecutor:
                     f"an attempt of {command.action.name} is in flight, and this replica is stopping"
                 )
         elif progress.is_parked:
-            raise parked_error(command.action.name)
+            raise _parked_error(command.action.name)
         elif progress.is_pending:
             async with self._recording_failure(command):
                 await self._finish_pending(progress)
@@ -203,18 +212,16 @@ class ExternalExecutor:
     async def _attempt(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult:
         """Call the outside system, and record the answer or the failure."""
         if call.is_parked:
-            raise parked_error(call.command.action.name)
+            raise _parked_error(call.command.action.name)
         if call.throttled_seconds > 0:
             raise throttled_error(call.throttled_seconds)
-        is_poll = call.reference and CallKind.POLL in self.functions.by_kind
-        attempt = dataclasses.replace(call, kind=CallKind.POLL) if is_poll else call
-        async with self._recording_failure(call.command, attempt.kind, ends_at):
+        kind = self._function_for(call)
+        attempt = call if kind is call.kind else dataclasses.replace(call, kind=kind)
+        async with self._recording_failure(call.command, ends_at):
             return await self._finish(CompletedCall(call, await self._call(attempt, deadline_at, ends_at)))
 
     @asynccontextmanager
-    async def _recording_failure(
-        self, command: ActionCommand, kind: CallKind | None = None, ends_at: float = math.inf
-    ) -> AsyncIterator[None]:
+    async def _recording_failure(self, command: ActionCommand, ends_at: float = -math.inf) -> AsyncIterator[None]:
         try:
             yield
         except PendingError:
@@ -222,7 +229,9 @@ class ExternalExecutor:
         except Exception as error:
             # A process that was frozen past the end of its attempt must not end the attempt of another replica.
             is_current = self._context.clock.monotonic() < ends_at
-            await self.failures.record(command.key, error, kind=kind if is_current else None)
+            with suppress(UnavailableError, InDoubtError):
+                async with self._context.database.read() as connection:
+                    await record_failure(connection, command.key, error, ends_attempt=is_current)
             raise
 
     async def _finish_pending(self, waiting: Waiting) -> None:
@@ -253,7 +262,7 @@ class ExternalExecutor:
         result = await self.run(command, deadline_at)
         if result.code:
             return result
-        with _reporting_in_doubt(command):
+        with reporting_in_doubt(command.action.name, command.transaction_id):
             outcome = await self._two_phase.prepare(command, deadline_at)
             if isinstance(outcome, Exception):
                 raise outcome
@@ -274,7 +283,7 @@ class ExternalExecutor:
             except PendingError as answer:
                 check_pending(self.functions, call, answer)
                 result = answer
-        self.failures.note_success(call.kind)
+        self._answered_at[call.kind] = self._context.clock.monotonic()
         failpoint(after_call)
         if isinstance(result, PendingError):
             return result
@@ -310,23 +319,35 @@ class ExternalExecutor:
         return call.success
 
 
-@contextmanager
-def _reporting_in_doubt(command: ActionCommand) -> Iterator[None]:
-    """Convert every error to `InDoubtError`, for a command that has begun.
+def _parked_error(action: str) -> InDoubtError:
+    """Return the error for a command whose call is parked. It has no retry delay, so a saga counts it and parks too."""
+    return InDoubtError(
+        f"the outside call of {action} is parked for an operator: see `dockyard dead-letters list`",
+        code=NotRepeatableError.default_code,
+    )
 
-    Any other class would tell the caller that the command has no effect, but recovery will complete it.
+
+@contextmanager
+def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
+    """Convert every error to `InDoubtError`, for a command that has begun, or to a subclass if it is not transient.
+
+    Any other class would tell the caller that the command has no effect, but recovery will complete it. The text of
+    another library's error may quote the request, and is left out.
     """
     try:
         yield
     except InDoubtError:
         raise
     except DockyardError as error:
+        is_transient = isinstance(error, UnavailableError) and not isinstance(error, HandlerTimeoutError)
         # Always set a retry delay: it shows the caller that a dependency is failing, not this command.
         seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
-        raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error
+        error_class = InDoubtError if is_transient else ManualActionRequiredError
+        raise error_class(error.message, code=error.code, retry_after_seconds=seconds) from error
     except Exception as error:
-        if seconds := requested_wait_seconds(error):
-            raise throttled_error(seconds) from error
-        name = command.action.name
-        log.exception("external action failed", extra={"action": name, "transaction_id": command.transaction_id})
-        raise InDoubtError(f"{name} failed after it had begun; see the service's log", code="internal") from error
+        if outage := to_outage(error):
+            raise outage from error
+        log.exception("external action failed", extra={"action": action, "transaction_id": transaction_id})
+        raise ManualActionRequiredError(
+            f"{describe_without_text(error)} in {action}; see the service's log", code="internal"
+        ) from error

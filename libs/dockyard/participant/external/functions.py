@@ -8,7 +8,8 @@ from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
 from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.errors import InDoubtError, PendingError, UnknownContractError, check_timedelta
+from dockyard.errors import ManualActionRequiredError as ManualActionRequiredError  # noqa: PLC0414  (exported)
+from dockyard.errors import PendingError, UnknownContractError, check_timedelta
 from dockyard.execution.executor import HandlerOptions
 from dockyard.execution.results import StoredResult
 from dockyard.execution.signatures import check_handler, decorator_name
@@ -27,20 +28,6 @@ Hook = Callable[[Transaction, T], Awaitable[None]]
 ATTEMPT_MARGIN_SECONDS = 5.0
 # Many APIs forget an idempotency key after a day. A later attempt could take effect a second time.
 KEY_LIFETIME = timedelta(days=1)
-
-
-class ManualActionRequiredError(InDoubtError):
-    """An error for a call that the outside system keeps refusing, and that an operator must look into.
-
-    Unlike other kinds of `InDoubtError`, it never counts as an outage, so the call is parked after
-    `CALL_PARK_AFTER_SECONDS`. A `RejectedError` from a confirm, cancel or compensation is converted to this error.
-    """
-
-
-class NotRepeatableError(ManualActionRequiredError):
-    """An error for a call that must not be repeated without an operator, and is therefore parked at once."""
-
-    default_code = "call-parked"
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """Pending calls: actions that an outside system has accepted, and decides later. See ADR 72.
 
-A pending call is its row in `external_calls`, with a deadline and the time of its next poll. A refresh makes the poll
+A pending call is its row in `external_calls`, with a deadline, and its job is the next poll. A refresh makes the poll
 due, and increments a counter in the row. A call that began before the increment may have read the outside system's old
 state, so its answer leaves the poll due.
 """
@@ -11,14 +11,14 @@ import msgspec
 from sqlalchemy import text
 
 from dockyard.core.context import ServiceContext
+from dockyard.db.batch_sql import bigint_arrays
 from dockyard.db.connection import Connection
-from dockyard.errors import WAIT_MAX, DockyardError, PendingError
+from dockyard.errors import WAIT_MAX, DockyardError, ManualActionRequiredError, NotRepeatableError, PendingError
 from dockyard.jobs.queue import FAILURES_MAX, JobKind, JobQueue
 from dockyard.jobs.retry_rule import RetryPolicy
-from dockyard.jobs.table import Job
-from dockyard.messaging.dead_letters import FORGET_CALL_FAILURES
+from dockyard.jobs.table import RESTART_SQL, Job
 from dockyard.participant.external.call_table import UnfinishedCall
-from dockyard.participant.external.functions import DeclaredFunctions, ManualActionRequiredError, NotRepeatableError
+from dockyard.participant.external.functions import DeclaredFunctions
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.payloads import to_safe_text
@@ -31,36 +31,38 @@ POLL_SECONDS_MIN = 0.1
 # poll is at the deadline. After that, the call waits for its compensation, and is polled hourly.
 MARK_PENDING = text(
     f"""
-    UPDATE dockyard.external_calls
-       SET pending_since = coalesce(pending_since, now()),
-           pending_until = coalesce(pending_until, now() + make_interval(secs => :timeout_seconds)),
-           pending_message = coalesce(pending_message, :message),
-           pending_details = coalesce(pending_details, :details),
-           reference = coalesce(nullif(reference, ''), :reference),
-           open_attempts = greatest(open_attempts - 1, 0),
-           leased_until = CASE failures WHEN 0 THEN leased_until ELSE now() END, {FORGET_CALL_FAILURES},
-           poll_at = CASE
-               WHEN refreshes <> :refreshes THEN now()
-               WHEN :has_timed_out THEN now() + greatest(make_interval(secs => :poll_seconds), '1 hour')
-               ELSE least(
-                   coalesce(pending_until, now() + make_interval(secs => :timeout_seconds)),
-                   now() + coalesce(make_interval(secs => :poll_seconds),
-                                    least(greatest((now() - pending_since) / 2, '5 seconds'), '1 hour')))
-           END
-     WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')
-    RETURNING extract(epoch FROM pending_until - now())::float8, pending_details
+    WITH call AS (
+        UPDATE dockyard.external_calls
+           SET pending_since = coalesce(pending_since, now()),
+               pending_until = coalesce(pending_until, now() + make_interval(secs => :timeout_seconds)),
+               pending_message = coalesce(pending_message, :message),
+               pending_details = coalesce(pending_details, :details),
+               reference = coalesce(nullif(reference, ''), :reference), open_attempts = greatest(open_attempts - 1, 0)
+         WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')
+        RETURNING job_id, pending_until, pending_details, CASE
+            WHEN refreshes <> :refreshes THEN now()
+            WHEN :has_timed_out THEN now() + greatest(make_interval(secs => :poll_seconds), '1 hour')
+            ELSE least(pending_until, now() + coalesce(make_interval(secs => :poll_seconds),
+                                              least(greatest((now() - pending_since) / 2, '5 seconds'), '1 hour')))
+            END AS poll_at
+    ), job AS (
+        UPDATE dockyard.jobs SET {RESTART_SQL}, scheduled_at = poll_at, due_at = poll_at FROM call WHERE id = job_id
+    )
+    SELECT extract(epoch FROM pending_until - now())::float8, pending_details FROM call
     """  # noqa: S608  # Only constants are interpolated.
 )
-REFRESH = text(
+# Two statements, so that the second sees a pending answer for whose lock the first has waited.
+COUNT_REFRESH = text(
     """
-    UPDATE dockyard.external_calls
-       SET refreshes = refreshes + 1, poll_at = CASE WHEN poll_at > now() THEN now() ELSE poll_at END
+    UPDATE dockyard.external_calls SET refreshes = refreshes + 1
      WHERE transaction_id = :transaction_id AND operation = 'do' AND action = :action AND :step IN ('', step)
+    RETURNING job_id
     """
 )
+POLL_NOW = text(
+    "UPDATE dockyard.jobs SET scheduled_at = now(), due_at = now() WHERE id = ANY(:ids) AND scheduled_at > now()"
+).bindparams(*bigint_arrays("ids"))
 WAKE_KIND = "wake:coordinator"
-# Above the timeout of a call to a coordinator.
-WAKE_LEASE_SECONDS = 10.0
 
 
 def check_pending(functions: DeclaredFunctions, call: UnfinishedCall, answer: PendingError) -> None:
@@ -112,7 +114,8 @@ async def mark_pending(connection: Connection, call: UnfinishedCall, answer: Pen
 async def request_poll(connection: Connection, action: str, transaction_id: str, step: str) -> None:
     """Make the polls of an action's calls in a distributed transaction due. An empty `step` selects all."""
     values = {"action": action, "transaction_id": to_safe_text(transaction_id), "step": to_safe_text(step)}
-    await connection.execute(REFRESH, values)
+    if ids := (await connection.execute(COUNT_REFRESH, values)).column():
+        await connection.execute(POLL_NOW, {"ids": ids})
 
 
 def declare_wakes(context: ServiceContext) -> None:
@@ -127,5 +130,5 @@ def declare_wakes(context: ServiceContext) -> None:
                 raise
 
     retry = RetryPolicy(FAILURES_MAX, delay_seconds_max=context.settings.recovery_interval_seconds)
-    kind = JobKind(WAKE_KIND, send, "wake-ups", retry, is_transactional=False, lease_seconds=WAKE_LEASE_SECONDS)
+    kind = JobKind(WAKE_KIND, send, "wake-ups", retry, is_transactional=False)
     context.get(JobQueue).declare(kind)

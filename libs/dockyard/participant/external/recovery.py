@@ -1,149 +1,67 @@
-"""The background work of an external action: calls that an event has started, calls in doubt, and polls."""
+"""The jobs of an external action: calls that an event has started, calls in doubt, and polls. See ADR 77.
 
-import asyncio
-from collections.abc import Sequence
+Each row of `external_calls` has one job, which is added and deleted with it. A call that finishes at its caller's first
+attempt is therefore never claimed. Only the job's attempts count as failures, however often a caller retries.
+"""
+
 from contextlib import suppress
-from datetime import datetime
-from typing import Any
-
-from sqlalchemy import DateTime, bindparam, text
 
 from dockyard.core.context import ServiceContext
-from dockyard.errors import DockyardError, InDoubtError, PendingError, UnavailableError
-from dockyard.execution.barrier import BarrierKey, Operation
-from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.call_table import COLUMNS, to_call
-from dockyard.participant.external.executor import ExternalExecutor
-from dockyard.runtime.clock import wait_for_event
-from dockyard.telemetry.logs import get_logger
+from dockyard.errors import InDoubtError, ManualActionRequiredError, NotRepeatableError, PendingError
+from dockyard.jobs.queue import FAILURES_MAX, LEASE_SECONDS_MIN, JobKind, JobQueue
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.jobs.table import Job
+from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall, load_calls
+from dockyard.participant.external.executor import ExternalExecutor, reporting_in_doubt
+from dockyard.telemetry.tracing import restore_context
 
-CONCURRENT_CALLS_MAX = 32
-# The longest time between two looks at the database, which find the work that another replica has left.
-CHECK_INTERVAL_SECONDS_MAX = 1.0
-# Commands that events have started wait in a queue of this size for one of this many workers.
-QUEUE_SIZE_MAX, WORKER_COUNT = 4096, 64
-
-# `leased_until` is the end of a replica's lease or of a backoff. A command that waits for another call of its step is
-# left out, unless that call is pending and must be cancelled.
-LEASE_DUE_CALLS = text(
-    f"""
-    WITH due AS MATERIALIZED (
-        SELECT transaction_id, step, operation FROM dockyard.external_calls AS calls
-         WHERE (poll_at <= now() OR poll_at IS NULL AND created_at < now() - make_interval(secs => :age_seconds))
-           AND leased_until <= coalesce(:idle_since, now()) AND action = :action AND NOT parked
-           AND (kind IS NOT NULL OR NOT EXISTS (
-                SELECT FROM dockyard.external_calls WHERE (transaction_id, step) = (calls.transaction_id, calls.step)
-                   AND kind IS NOT NULL AND (poll_at IS NULL OR parked)))
-         ORDER BY greatest(created_at, poll_at, leased_until) LIMIT :limit FOR UPDATE SKIP LOCKED
-    )
-    UPDATE dockyard.external_calls SET leased_until = now() + make_interval(secs => :seconds)
-     WHERE (transaction_id, step, operation) IN (SELECT * FROM due)
-    RETURNING leased_until, {COLUMNS}
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(bindparam("idle_since", type_=DateTime(timezone=True)))
-END_LEASE = text(
-    "UPDATE dockyard.external_calls SET leased_until = now()"
-    " WHERE (transaction_id, step, operation) = (:transaction_id, :step, 'do')"
-)
-SELECT_NOW = text("SELECT now()")
-
-log = get_logger(__name__)
+CONCURRENT_CALLS_MAX = 64
+BACKOFF_SECONDS_MAX = 300.0
+# A command that waits for another call of its step becomes due when that call ends. It also looks this often.
+BLOCKED_CHECK_SECONDS = 60.0
 
 
-class CallRecovery:
-    """The finisher of one action's calls that no caller waits for. Each is repeated on one replica at a time.
+def declare_recovery(context: ServiceContext, executor: ExternalExecutor) -> None:
+    """Finish an action's calls for which no caller waits. Call this at startup."""
+    action, settings = executor.functions.action, context.settings
 
-    The calls are in the database, so losing the queue of new ones only delays them.
-    """
-
-    def __init__(self, context: ServiceContext, executor: ExternalExecutor) -> None:
-        self._context = context
-        self._notified = asyncio.Event()
-        self._executor = executor
-        self._action = executor.functions.action
-        self._queue: asyncio.Queue[ActionCommand] = asyncio.Queue(QUEUE_SIZE_MAX)
-        self._in_flight = 0
-
-    def notify(self) -> None:
-        """Look for due calls now."""
-        self._notified.set()
-
-    def enqueue(self, commands: Sequence[ActionCommand]) -> None:
-        """Queue commands whose calls have been committed. Those that do not fit are found in the database later."""
-        free_slots = self._queue.maxsize - self._queue.qsize()
-        for command in commands[:free_slots]:
-            self._queue.put_nowait(command)
-        if len(commands) > free_slots:
-            extra = {"action": self._action.name, "calls": len(commands) - free_slots}
-            log.warning("external call queue is full; deferring to recovery", extra=extra)
-
-    async def run(self) -> None:
-        """Make the queued calls and those that are due, until cancelled. A slow call does not delay the others."""
-        self._in_flight = 0
-        async with asyncio.TaskGroup() as tasks:
-            for _ in range(WORKER_COUNT):
-                tasks.create_task(self._run_worker())
-            interval_seconds = min(self._context.settings.recovery_interval_seconds, CHECK_INTERVAL_SECONDS_MAX)
-            while True:
-                self._notified.clear()
-                # An outage is not logged here: the components that need the database already report it.
-                with suppress(UnavailableError, InDoubtError):
-                    await self._start_due(tasks)
-                await wait_for_event(self._notified, interval_seconds)
-
-    async def run_once(self) -> None:
-        """Make one attempt of each call that is due, or that becomes due because another has finished."""
-        async with self._context.database.read() as connection:
-            started_at = await connection.scalar(SELECT_NOW)
-        has_started = True
-        while has_started:
-            async with asyncio.TaskGroup() as tasks:
-                has_started = await self._start_due(tasks, idle_since=started_at)
-
-    async def _start_due(self, tasks: asyncio.TaskGroup, idle_since: datetime | None = None) -> bool:
-        """Lease the due calls for which there is room, run each in a task, and return whether there were any."""
-        values = {
-            "action": self._action.name,
-            "age_seconds": self._context.settings.recovery_min_age_seconds,
-            "idle_since": idle_since,
-            "seconds": self._executor.functions.attempt_seconds_max,
-            "limit": CONCURRENT_CALLS_MAX - self._in_flight,
-        }
-        rows = list(await self._context.database.execute_write(LEASE_DUE_CALLS, values))
-        for lease, *row in rows:
-            self._in_flight += 1
-            tasks.create_task(self._resume(lease, row))
-        return bool(rows)
-
-    async def _resume(self, lease: datetime, row: Sequence[Any]) -> None:
-        transaction_id, step, operation, *_ = row
+    async def resume(job: Job) -> float | None:
+        with reporting_in_doubt(action.name, job.attributes["subject"]):
+            async with context.database.read() as connection:
+                calls = await load_calls(connection, action, job.attributes["subject"], job.attributes["step"])
+        if (call := calls.get(job.attributes["operation"])) is None:
+            return None
+        if call.kind is None and any(
+            other.kind and (other.is_parked or not other.is_pending) for other in calls.values()
+        ):
+            return BLOCKED_CHECK_SECONDS
+        call.command.trace_context = restore_context(job.traceparent)
+        failed_at = context.clock.monotonic() - call.failure_age_seconds
         try:
-            await self._executor.run(to_call(self._action, row).command)
-            self.notify()
-        except PendingError:
-            with suppress(UnavailableError, InDoubtError):  # The lease then expires.
-                await self._context.database.execute_write(END_LEASE, {"transaction_id": transaction_id, "step": step})
-            self.notify()
-        except Exception as error:  # noqa: BLE001  # One broken call must not stop the others.
-            self._log_failure(transaction_id, error)
-            # For an attempt that failed before its call, for example because its request cannot be decoded.
-            key = BarrierKey(transaction_id, step, Operation(operation))
-            await self._executor.failures.record(key, error, lease=lease)
-        finally:
-            self._in_flight -= 1
+            with suppress(PendingError):
+                await executor.run(call.command)
+        except InDoubtError as error:
+            raise _attribute(error, call, others_succeed=executor.has_answered(call, failed_at)) from error
+        return None
 
-    async def _run_worker(self) -> None:
-        while True:
-            command = await self._queue.get()
-            try:
-                with suppress(PendingError):
-                    await self._executor.run(command)
-            except Exception as error:  # noqa: BLE001  # One broken call must not stop the others.
-                self._log_failure(command.transaction_id, error)
+    delay_seconds = min(settings.recovery_min_age_seconds, settings.recovery_interval_seconds)
+    kind = JobKind(
+        KIND_PREFIX + action.name,
+        resume,
+        "external calls",
+        RetryPolicy(FAILURES_MAX, delay_seconds, BACKOFF_SECONDS_MAX),
+        lease_seconds=max(settings.recovery_min_age_seconds, LEASE_SECONDS_MIN),
+        concurrency_max=CONCURRENT_CALLS_MAX,
+        park_after_seconds=settings.call_park_after_seconds,
+    )
+    context.get(JobQueue).declare(kind)
 
-    def _log_failure(self, transaction_id: str, error: Exception) -> None:
-        extra = {"action": self._action.name, "transaction_id": transaction_id}
-        if isinstance(error, DockyardError):
-            log.warning("external call still in doubt", extra=extra | {"error": error.message})
-        else:
-            log.error("external call could not be resumed", extra=extra, exc_info=error)
+
+def _attribute(error: InDoubtError, call: UnfinishedCall, *, others_succeed: bool) -> InDoubtError:
+    """Return the error in the class that tells the job queue whether the failure is the call's own."""
+    error_class = type(error)
+    if call.is_pending and not call.has_timed_out and error_class is not NotRepeatableError:
+        error_class = InDoubtError  # The deadline already bounds its polls.
+    elif error_class is InDoubtError and not error.retry_after_seconds and others_succeed:
+        error_class = ManualActionRequiredError
+    return error_class(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)

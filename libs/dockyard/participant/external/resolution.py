@@ -18,8 +18,8 @@ from dockyard.errors import ConflictError, InvalidRequestError, NotFoundError, R
 from dockyard.execution.barrier import Operation
 from dockyard.execution.results import StoredResult, to_stored
 from dockyard.http.json_bodies import StrictJsonRoute
+from dockyard.jobs.table import RESTART_SQL
 from dockyard.messaging.dead_letters import (
-    FORGET_CALL_FAILURES,
     RECORD_CALL_ACTION,
     DeadLetterActionIn,
     DeadLetterAuditEntryOut,
@@ -37,7 +37,12 @@ NO_EFFECT_REJECTION = to_stored(
     RejectedError("an operator found that the outside call had no effect", code="call-had-no-effect")
 )
 
-SELECT_STEP = text("SELECT action, transaction_id, step FROM dockyard.external_calls WHERE call_id = :call_id")
+SELECT_STEP = text(
+    """
+    SELECT substr(kind, 6) AS action, attributes->>'subject' AS transaction_id, attributes->>'step' AS step
+      FROM dockyard.jobs WHERE id = :call_id AND kind LIKE 'call:%'
+    """
+)
 # Locks as every attempt does: first the step, then its calls.
 LOCK_STEP = text("SELECT FROM dockyard.barrier WHERE (transaction_id, step, operation) = (:id, :step, 'do') FOR UPDATE")
 LOCK_STARTED_CALL = text(
@@ -48,10 +53,11 @@ LOCK_STARTED_CALL = text(
 )
 RESTART_CALL = text(
     f"""
-    UPDATE dockyard.external_calls
-       SET restarts = restarts + 1, attempted = false, first_attempted_at = NULL, leased_until = now(),
-           {FORGET_CALL_FAILURES}
-     WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL
+    WITH call AS (
+        UPDATE dockyard.external_calls SET restarts = restarts + 1, attempted = false, first_attempted_at = NULL
+         WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL RETURNING job_id
+    )
+    UPDATE dockyard.jobs SET {RESTART_SQL}, due_at = now() FROM call WHERE id = job_id
     """  # noqa: S608  # Only constants are interpolated.
 )
 

@@ -141,6 +141,9 @@ class CallRecorder:
         for item in new:
             if isinstance(item.result, PendingError):
                 answers[item.call.command] = await mark_pending(unit.connection, item.call, item.result)
+        await call_table.release_waiting(
+            unit.connection, [command for command in pending if command.key not in was_pending]
+        )
         holds = [(item.call.command, item.hold) for item in new if item.hold is not None]
         await add_holds(unit.context, unit.connection, holds)
         known = {*late, *(command for command in pending if command.key in was_pending)}
@@ -163,7 +166,9 @@ class CallRecorder:
         call = UnfinishedCall(confirm, CallKind.CONFIRM, result.payload or b"")
         for error in (await self._run_before_hooks(unit, [call])).values():
             raise error
-        await call_table.save_calls(unit.connection, [call], self._functions.attempt_seconds_max)
+        await call_table.save_calls(
+            unit.connection, [call], self._functions.attempt_seconds_max, unit.context.settings.recovery_min_age_seconds
+        )
         return result, True
 
     async def _plan(
@@ -250,7 +255,9 @@ class CallRecorder:
             unit, {command: structs.replace(item, finished_at=now) for command, item in ended.items()}
         )
         await self._notify(unit, ended)
-        await call_table.save_calls(unit.connection, calls, self._functions.attempt_seconds_max, will_call=will_call)
+        attempt_seconds = self._functions.attempt_seconds_max
+        delay_seconds = unit.context.settings.recovery_min_age_seconds if will_call else 0.0
+        await call_table.save_calls(unit.connection, calls, attempt_seconds, delay_seconds, will_call=will_call)
         released = [call.command for call in calls if call.kind in {CallKind.CONFIRM, CallKind.CANCEL}]
         await delete_holds(unit.connection, released)
 
@@ -263,7 +270,6 @@ class CallRecorder:
             await unit.context.safeguards.barrier(unit.connection).store_results(
                 [(item.key, structs.replace(results[item], pending=ended[item.key]).encode()) for item in decided]
             )
-            await call_table.release_waiting(unit.connection, decided)
             unit.after_commit(unit.context.get(JobQueue).wake)
         return ended
 

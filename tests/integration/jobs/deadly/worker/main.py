@@ -1,0 +1,80 @@
+"""A service whose work named "bad" kills the process, as running out of memory does."""
+
+import asyncio
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
+
+from fastapi import Security
+from sqlalchemy import Column, MetaData, Table, Text, insert
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from dockyard import Aggregate, RecordedEvent, Saga, SagaRun, Service, Topic, Transaction, anonymous
+from dockyard.runtime.failpoints import kill_process
+
+
+@dataclass(frozen=True)
+class Task:
+    name: str
+
+
+class Board(Aggregate, events=[Task]):
+    def apply(self, event: Task) -> None: ...
+
+
+DONE = Table("done", MetaData(), Column("name", Text, primary_key=True))
+TASKS = Topic("tasks", events=[Task], publishers=["worker"], subscribers=["worker"])
+service: Service[Any] = Service("worker")
+saga = Saga("task", input=Task)
+service.publishes(TASKS)
+
+
+async def work(session: AsyncSession, task: Task) -> None:
+    """Take longer if the task is good, so that it is interrupted whenever it runs beside the bad one."""
+    await asyncio.sleep(0.1 if task.name.endswith("bad") else 0.3)
+    if task.name.endswith("bad"):
+        kill_process()
+    await session.execute(insert(DONE).values(name=task.name))
+
+
+@service.subscribe(TASKS, Task)
+async def on_event(tx: Transaction, task: Task) -> None:
+    await work(tx.session, task)
+
+
+@service.command()
+async def on_task(tx: Transaction, task: Task) -> None:
+    await work(tx.session, task)
+
+
+@saga.pivot
+async def on_step(tx: Transaction, run: SagaRun[Task]) -> None:
+    await work(tx.session, run.input)
+
+
+@service.projection(of=Board, tables=[DONE])
+async def project(session: AsyncSession, recorded: RecordedEvent) -> None:
+    await work(session, recorded.data)
+
+
+sagas = service.coordinator(saga)
+
+
+@service.command()
+async def start(tx: Transaction, request: Task) -> None:
+    kind = request.name
+    for task in [Task(f"{kind}-{name}") for name in ("before", "bad", "after")]:
+        if kind == "event":
+            tx.publish(TASKS, task, key=task.name)
+        elif kind == "timer":
+            tx.schedule(on_task, task, after=timedelta())
+        elif kind == "saga":
+            sagas.start(tx, saga, tx.new_id("task"), task)
+        else:
+            (board := Board(task.name)).record(task)
+            tx.add(board)
+
+
+@service.app.post("/{kind}", dependencies=[Security(anonymous)])
+async def post(kind: str) -> None:
+    await start(Task(kind), key=kind)

@@ -1,0 +1,25 @@
+"""Work that kills its process each time is parked after five attempts, and its neighbours are not (G13)."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from dockyard.testing.running_system import run_system
+from dockyard_cli.system import System
+from tests.temp_databases import change_schema
+
+
+@pytest.mark.sweep_except("saga-parked", "projection-quarantined")
+@pytest.mark.parametrize(
+    ("kind", "warning"),
+    [("timer", "dead-letters"), ("event", "dead-letters"), ("saga", "parked"), ("projection", "quarantined")],
+)
+def test_work_that_kills_its_process_is_parked(kind: str, warning: str) -> None:
+    with run_system(System.load(Path(__file__).parent / "deadly" / "dockyard.toml")) as system:
+        asyncio.run(change_schema(system.platform, "worker", "CREATE TABLE done (name text PRIMARY KEY)"))
+        system.http("worker").post(f"/{kind}").raise_for_status()
+        (found,) = system.audit(allow_warnings=True).warnings
+        assert (found.kind, "the process ended during 5 attempts" in found.message) == (warning, True)
+        assert {name for (name,) in system.query("worker", "TABLE done")} == {f"{kind}-before", f"{kind}-after"}
+        assert system.platform.process_state("worker").restarts == 5
