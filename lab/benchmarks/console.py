@@ -28,7 +28,7 @@ from shop.coordination_modes import CoordinationMode
 CUSTOMERS = 64
 # The seconds between two polls of each page.
 OPEN_PAGES = {"/": 2, "/transactions": 3}
-TIMED_PAGES = ("/", "/transactions", "/transactions?state=rejected", "/transactions?kind=cancellation", "/repair")
+TIMED_PAGES = ("/", "/transactions", "/transactions?state=compensated", "/transactions?kind=cancellation", "/repair")
 # Copies one completed order under older ids. Placing as many orders would take several minutes.
 COPY_ORDERS = """
     WITH original AS (SELECT min(saga_id) AS id FROM dockyard.sagas JOIN order_view ON order_id = saga_id

@@ -31,6 +31,7 @@ QUOTED_VALUES = re.compile(
     r"(?=\n\[SQL: |\n\nThe above exception|\n\nDuring handling|\Z)",
     re.DOTALL,
 )
+UNSET_KEY = "$dockyard.unset"
 PLAIN_TYPES = {str, int, bool, float, NoneType}
 # The protobuf messages whose JSON keys are not the names of their fields.
 FREE_FORM_MESSAGES = {f"google.protobuf.{name}" for name in ("Any", "Struct", "Value", "ListValue")}
@@ -48,6 +49,7 @@ class Codec(Generic[T]):
 
     Args:
         payload_type: A protobuf message, Pydantic model, dataclass or msgspec struct, or None for an empty payload.
+        keeps_unset: Also store which fields of Pydantic models were not set, so that `exclude_unset` works as before.
 
     Attributes:
         name: The full name of a protobuf message, or the name of the class.
@@ -56,7 +58,8 @@ class Codec(Generic[T]):
         TypeError: If the type is not supported, or has a field whose values would change or could not be erased.
     """
 
-    def __init__(self, payload_type: type[T] | None) -> None:
+    def __init__(self, payload_type: type[T] | None, *, keeps_unset: bool = False) -> None:
+        self._keeps_unset = keeps_unset
         self.type: Any = payload_type or NoneType
         if not isinstance(self.type, type):
             raise TypeError(f"{payload_type} must be one class; derive one from it, or wrap it in a model")
@@ -77,6 +80,8 @@ class Codec(Generic[T]):
         with self._refusing():
             data = self._dump(value)
             changed = "" if self._is_protobuf else find_change(value, self.decode(data))
+        if self._keeps_unset and not self._is_protobuf:
+            data = _add_unset(data, value)
         if changed:
             raise TypeError(f"{self.name} cannot be sent or stored: {self.name}{changed}")
         return data
@@ -84,12 +89,15 @@ class Codec(Generic[T]):
     def decode(self, data: bytes) -> T:
         """Parse the result of `encode`. Raises `InvalidRequestError` if the data is not valid for the type."""
         with self._reporting_invalid_data():
+            data, unset = _split_unset(data) if self._keeps_unset and not self._is_protobuf else (data, {})
             if self._is_protobuf:
                 value: T = self.type.FromString(data)
             elif self._pydantic:
                 value = _parse_model(self._pydantic, data)
             else:
                 value = msgspec.json.decode(data or b"null", type=self.type, dec_hook=decode_nested)
+        for path, model in _find_models(value) if unset else ():
+            model.model_fields_set.difference_update(unset.get(path, ()))
         return value
 
     def receive(self, data: bytes) -> T:
@@ -164,6 +172,34 @@ def _parse_model(model: pydantic.TypeAdapter[Any], data: bytes) -> Any:
         if all(item["type"] not in {"extra_forbidden", "unexpected_keyword_argument"} for item in error.errors()):
             raise
     return model.validate_json(data, extra="ignore")
+
+
+def _find_models(value: Any, path: str = "") -> Iterator[tuple[str, pydantic.BaseModel]]:
+    if isinstance(value, pydantic.BaseModel):
+        yield path, value
+    for key, item in (_parts(value) or {}).items():
+        if type(item) not in PLAIN_TYPES:
+            yield from _find_models(item, f"{path}/{key}")
+
+
+def _add_unset(data: bytes, value: object) -> bytes:
+    """Add the names of the unset fields to a JSON object, by the path of their model. Their values stay in it."""
+    unset = {
+        path: sorted(type(model).model_fields.keys() - model.model_fields_set) for path, model in _find_models(value)
+    }
+    if not (any(unset.values()) and data.startswith(b'{"')):
+        return data
+    return (
+        msgspec.json.encode({UNSET_KEY: {path: names for path, names in unset.items() if names}})[:-1] + b"," + data[1:]
+    )
+
+
+def _split_unset(data: bytes) -> tuple[bytes, Mapping[str, list[str]]]:
+    if UNSET_KEY.encode() not in data or not data.startswith(b"{"):
+        return data, {}
+    fields = msgspec.json.decode(data, type=dict[str, msgspec.Raw])
+    unset = msgspec.json.decode(fields.pop(UNSET_KEY, b"{}"), type=dict[str, list[str]])
+    return msgspec.json.encode(fields), unset
 
 
 def _known_fields(data: Any, message: Any) -> Any:
@@ -247,9 +283,9 @@ def _is_equal(sent: Any, received: Any) -> bool:
 
 
 @cache
-def codec_for(payload_type: type[Any] | None) -> Codec[Any]:
+def codec_for(payload_type: type[Any] | None, *, keeps_unset: bool = False) -> Codec[Any]:
     """Return the shared codec of a type."""
-    return Codec(payload_type)
+    return Codec(payload_type, keeps_unset=keeps_unset)
 
 
 def check_size(data: bytes, description: str, bytes_max: int = PAYLOAD_BYTES_MAX) -> bytes:

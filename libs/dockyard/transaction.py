@@ -93,8 +93,8 @@ class Transaction:
 
     @property
     def now(self) -> datetime:
-        """The current time in UTC."""
-        return self.unit.context.clock.now()
+        """The current time in UTC. In a test, `RunningSystem.advance` moves it."""
+        return self.unit.context.clock.now() + self.unit.context.time_offset
 
     @property
     def traceparent(self) -> str:
@@ -198,6 +198,10 @@ class Transaction:
     def after_commit(self, callback: Callable[[], object]) -> None:
         """Call `callback` once the transaction has committed. A crash can prevent that, so use it for hints."""
         self.unit.after_commit(callback)
+
+    def _start_saga(self, saga: Any, start: Callable[[], None]) -> None:
+        """Call `start`. A simulated transaction records `saga` instead."""
+        start()
 
 
 def must_be_awaited(method: MethodT) -> MethodT:

@@ -75,7 +75,7 @@ def _has_state(states: Collection[str]) -> ColumnElement[bool]:
         "running": is_pending & ~is_idle,
         "parked": is_pending & is_idle,
         "completed": OrderRow.status.in_([OrderStatus.CONFIRMED, OrderStatus.SHIPPED]),
-        "rejected": OrderRow.status.in_([OrderStatus.REJECTED, OrderStatus.CANCELLED]),
+        "compensated": OrderRow.status.in_([OrderStatus.REJECTED, OrderStatus.CANCELLED]),
     }
     return or_(false(), *(condition for state, condition in conditions.items() if state in states))
 

@@ -409,6 +409,20 @@ async def test_each_kind_has_a_queue_of_ordinary_sagas_and_one_of_urgent_ones(ba
     assert await runnable(backend.log, Room(1, 1), owners=[7, 8], ids=["first"]) == ["second"]
 
 
+async def test_a_turn_passes_in_order_when_its_whole_transaction_has_ended(backend: SagaLogUnderTest) -> None:
+    log, turns = backend.log, {"c": "x", "b": "x", "a": "x", "c/2": "x", "c/3": "y", "d": "y", "e": "z"}
+    await backend.start([replace(instance(saga_id), turn=turn) for saga_id, turn in turns.items()])
+    assert await runnable(log) == []
+    await log.pass_turns(["x", "y"])
+    assert sorted(await runnable(log)) == ["c", "c/2", "c/3"]
+    await backend.abort("a")
+    for saga_id, following in (("a", "c c/2 c/3 e"), ("c", "c/2 c/3 e"), ("c/2", "b c/3 e"), ("c/3", "b d e")):
+        assert saga_id in await runnable(log)
+        await log.write([log_append(saga_id, Started(), Ended("completed"))])
+        await log.pass_turns(None)
+        assert sorted(await runnable(log)) == following.split()
+
+
 async def test_saga_parked_while_compensating_resumes_as_compensating(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1"), instance("o2")])
     await backend.log.write([log_append("o1", Started(), UndoDecided("deduct", "no", ""), Parked("stuck"))])

@@ -12,8 +12,10 @@ import grpc
 import pytest
 
 import order.saga  # noqa: F401  (it declares the last step of ERASURE)
+from dockyard.core.context import commit_failpoints
 from dockyard.erasure.eraser import erasure_failpoints
-from dockyard.testing import RunningSystem, crash_points
+from dockyard.saga.builder import compile_saga
+from dockyard.testing import RunningSystem
 from dockyard_cli import EXIT_PENDING
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
@@ -236,8 +238,14 @@ def test_a_customer_with_many_orders_takes_several_sagas(shop: PlatformClient, s
     run_sql(shop.platform, "order", "DELETE FROM order_view WHERE order_id LIKE 'a%'")
 
 
+SAGA_EVENTS = [
+    *(f"call:{step.name}.do" for step in compile_saga(ERASURE).plan.steps[1:]),
+    "write:PivotDecided",
+    "write:Ended",
+]
 CRASHES = [
-    *crash_points(ERASURE, coordinator="order"),
+    *((name, point) for name in ("order", *PARTICIPANTS) for point in commit_failpoints(name)),
+    *(("order", f"saga.{when}-{event}") for event in SAGA_EVENTS for when in ("before", "after")),
     *((name, point) for name in ("order", *PARTICIPANTS) for point in erasure_failpoints(name)),
     *(("cart", f"consumer.{when}-commit:cart-erasures") for when in ("before", "after")),
     *(("order", f"consumer.{when}-commit:order-erasures") for when in ("before", "after")),

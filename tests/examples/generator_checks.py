@@ -30,7 +30,7 @@ class Project:
         ignored = ("PYTHON", "PYTEST", "MAKE", "MFLAGS", "ARGS", "DOCKYARD", "VIRTUAL_ENV")
         self.environ = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
         self.environ |= {"DOCKYARD_HOME": str(parent / "home"), "PIP_COMPILE": "false"}
-        self.environ["PYTEST_ADDOPTS"] = f"-k '{FEW_CRASHES}'"
+        self.environ["PYTEST_ADDOPTS"] = FEW_CRASHES
 
     def run(self, command: str) -> str:
         # As the README says: if the default port is busy, use the address that `make up` has printed.

@@ -19,7 +19,7 @@ def test_misspelt(system):
     with system.crash_at("hotels", "hotel.commit.before"):
         pass
 """
-SWEEP_CASE = "test_crash_does_not_change_the_outcome[saga-rejected-trips-saga.after-write:UndoDecided]"
+SWEEP_CASE = "test_booking_survives_every_crash[saga-rejected]"
 CONTRACT_CASE = "test_compensation_restores_the_state[saga]"
 
 

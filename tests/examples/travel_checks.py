@@ -23,5 +23,5 @@ def test_the_example_starts_with_its_own_migrations(shell: UserShell) -> None:
 
 
 def test_the_example_passes_its_tests(shell: UserShell) -> None:
-    output = shell.run(f"pytest --quiet -W error -k '{FEW_CRASHES}'")
+    output = shell.run(f"pytest --quiet -W error {FEW_CRASHES}")
     assert re.search(r"^\d+ passed, \d+ deselected in ", output, re.MULTILINE)

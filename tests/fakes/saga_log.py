@@ -23,6 +23,7 @@ from dockyard.saga.log import (
     status_after,
 )
 from dockyard.saga.log_entries import CancelRequested, UndoDecided
+from dockyard.saga.run import transaction_id_of
 
 LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
@@ -31,9 +32,12 @@ class MemorySagaLog:
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
         self._sagas: dict[str, StoredSaga] = {}
+        self._queued: dict[str, str] = {}
 
     def start(self, instances: Sequence[SagaInstance]) -> None:
         for instance in instances:
+            if instance.turn and instance.saga_id not in self._sagas:
+                self._queued[instance.saga_id] = instance.turn
             self._sagas.setdefault(instance.saga_id, StoredSaga(instance, RUNNING, [], wake_at=self._clock.now()))
 
     async def write(self, appends: Sequence[LogAppendRequest]) -> Sequence[AppendResult]:
@@ -82,12 +86,24 @@ class MemorySagaLog:
     def abort(self, saga_id: str, cancel: CancelRequested) -> None:
         """Record an abort in a saga's row."""
         self._sagas[saga_id] = replace(self._sagas[saga_id], abort=cancel, is_urgent=True)
+        if self._queued.pop(saga_id, None):
+            saga = self._sagas[saga_id]
+            self._sagas[saga_id] = replace(saga, instance=replace(saga.instance, turn=None))
         self.wake(saga_id)
+
+    async def pass_turns(self, turns: Collection[str] | None) -> None:
+        first: dict[str | None, str] = {}
+        for saga_id in (*(key for key in self._sagas if key not in self._queued), *self._queued):
+            if self._sagas[saga_id].status != ENDED:
+                first.setdefault(self._sagas[saga_id].instance.turn, transaction_id_of(saga_id))
+        for saga_id, turn in list(self._queued.items()):
+            if (turns is None or turn in turns) and first[turn] == transaction_id_of(saga_id):
+                del self._queued[saga_id]
 
     async def find_runnable(
         self, rooms: Mapping[str, Room], excluded_owners: Collection[int], excluded_ids: Collection[str]
     ) -> Mapping[str, StoredSaga | None]:
-        now, excluded = self._clock.now(), set(excluded_ids)
+        now, excluded = self._clock.now(), {*excluded_ids, *self._queued}
         queues: defaultdict[tuple[str, bool], list[StoredSaga]] = defaultdict(list)
         for saga_id, saga in self._sagas.items():
             is_due = saga.status not in {ENDED, PARKED} and (saga.wake_at or now) <= now

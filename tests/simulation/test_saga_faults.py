@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from random import Random  # noqa: TID251  (seeded)
 from typing import Any
 
@@ -48,6 +49,7 @@ CHECKOUT = SagaPlan(
     "checkout",
     (
         _undoable("deduct"),
+        replace(_undoable("gift"), continues_if_rejected=True),
         _undoable("charge", group="reserve"),
         _undoable("book", group="reserve"),
         Step("confirm", remote("confirm"), kind=StepKind.PIVOT, retry=LONG_RETRY),
@@ -154,6 +156,11 @@ class FaultySagaLogConnection:
         await self._process.wait_until_running()
         return found
 
+    async def pass_turns(self, turns: Collection[str] | None) -> None:
+        self.maybe_fail_before_commit()
+        await self._log.pass_turns(turns)
+        self.maybe_fail_after_commit()
+
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         return await self._log.load(saga_ids)
 
@@ -213,6 +220,8 @@ class SagaFaultSimulation:
     """A reproducible simulation of many sagas under random faults, with its coordinators, log and fake participant."""
 
     saga = CHECKOUT
+    # This many of every ten sagas share a business key.
+    sagas_per_key = 3
 
     def __init__(self, profile: FaultProfile, seed: int, sagas: int = SAGAS_PER_RUN) -> None:
         self.profile = profile
@@ -267,7 +276,8 @@ class SagaFaultSimulation:
         """Spread the simulated sagas over the coordinators, and leave some for them to find."""
         for number, name in enumerate(self.saga_ids):
             owner = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
-            instance = SagaInstance(name, self.saga.name, 1, {}, "", self.clock.now())
+            turn = f"key {number // 10}" if number % 10 < self.sagas_per_key else None
+            instance = SagaInstance(name, self.saga.name, 1, {}, "", self.clock.now(), turn=turn)
             self.log.start([instance])
             if owner:
                 owner.scheduler.offer([instance])
@@ -367,9 +377,14 @@ async def check_invariants(simulation: SagaFaultSimulation) -> None:
     )
     for name, outcome in outcomes.items():
         active_effects = {step.name: simulation.shop.active_effects(name, step.name) for step in CHECKOUT.steps}
+        if (name, "gift") in simulation.rejected_steps:
+            assert active_effects.pop("gift") == 0
         assert set(active_effects.values()) == {1 if outcome == "completed" else 0}, (
             f"{name} {outcome}: {active_effects}"
         )
+    for earlier, later in pairwise(stored.values()):
+        if earlier.instance.turn and earlier.instance.turn == later.instance.turn:
+            assert earlier.records[-1].at <= later.records[0].at, f"{later.instance.saga_id} did not wait for its turn"
     reported = dict(simulation.stopped)
     assert all(outcomes[name] == state.outcome for name, state in reported.items())
 

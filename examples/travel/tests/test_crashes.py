@@ -2,33 +2,27 @@
 
 from typing import Any
 
-import httpx
 import pytest
 
-from dockyard.testing import RunningSystem, crash_points
-from trips.saga import booking, tcc_booking
-
-SAGAS = {"saga": booking, "tcc": tcc_booking}
-CASES = [
-    (protocol, outcome, service, point)
-    for protocol, saga in SAGAS.items()
-    for outcome in ("booked", "rejected")
-    for service, point in crash_points(saga, coordinator="trips", compensating=outcome == "rejected")
-]
+from dockyard.testing import RunningSystem
 
 
-@pytest.mark.parametrize(("protocol", "outcome", "service", "point"), CASES)
-def test_crash_does_not_change_the_outcome(
-    system: RunningSystem,
-    trips: httpx.Client,
-    trip_request: dict[str, Any],
-    protocol: str,
-    outcome: str,
-    service: str,
-    point: str,
+@pytest.mark.parametrize("outcome", ["booked", "rejected"])
+@pytest.mark.parametrize("protocol", ["saga", "tcc"])
+def test_booking_survives_every_crash(
+    system: RunningSystem, trip_request: dict[str, Any], protocol: str, outcome: str
 ) -> None:
-    # Without a budget, the pivot rejects the trip after both reservations have been made.
-    body = trip_request | {"protocol": protocol, "budget": 600 if outcome == "booked" else 0}
-    with system.crash_at(service, point):
+    for name, units in (("hotel", {"price": 100, "rooms": 1000}), ("flight", {"price": 200, "seats": 1000})):
+        staff = system.http(f"{name}s", scopes=[f"staff:{name}s"])
+        staff.put(f"/{name}s/{trip_request[f'{name}_id']}", json=units).raise_for_status()
+
+    # This runs once for each crash point. The audit follows each run.
+    def book_a_trip() -> None:
+        trips = system.http("trips", user=system.new_id("traveller"))
+        # Without a budget, the pivot rejects the trip after both reservations have been made.
+        body = trip_request | {"protocol": protocol, "budget": 600 if outcome == "booked" else 0}
         trips.post("/trips", json=body).raise_for_status()
-    assert [trip["status"] for trip in trips.get("/trips").json()] == [outcome]
+        system.wait_until_settled()
+        assert [trip["status"] for trip in trips.get("/trips").json()] == [outcome]
+
+    system.crash_everywhere(book_a_trip)

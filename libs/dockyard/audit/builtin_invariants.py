@@ -16,15 +16,17 @@ UNRESOLVED_SECONDS_MAX = 60
 TIMER_OVERDUE_SECONDS_MAX = 900
 
 COUNT_SAGAS = text("SELECT count(*) FROM dockyard.sagas")
-# A waiting saga is settled until it should have woken up.
+# A waiting saga is settled until it should have woken up, and a queued one while another has the turn of its key.
 SELECT_UNFINISHED_SAGAS = text(
     """
     SELECT saga_id, status, parked_reason, should_resume,
-           extract(epoch FROM now() - CASE status WHEN 'waiting' THEN wake_at ELSE greatest(updated_at, log.at) END)
-           AS idle_seconds
+           extract(epoch FROM now() - CASE WHEN queued_as IS NOT NULL THEN now() WHEN status = 'waiting' THEN wake_at
+                                           ELSE greatest(updated_at, log.at) END) AS idle_seconds
       FROM dockyard.sagas,
            LATERAL (SELECT max(at) AS at FROM dockyard.saga_log WHERE saga_log.saga_id = sagas.saga_id) AS log
-     WHERE status <> 'ended' AND (status <> 'waiting' OR wake_at <= now())
+     WHERE status <> 'ended' AND (status <> 'waiting' OR wake_at <= now()) AND (queued_as IS NULL OR NOT EXISTS (
+           SELECT FROM dockyard.sagas AS first WHERE turn = sagas.turn AND status <> 'ended' AND queued_as IS NULL
+              AND split_part(saga_id, '/', 1) <> split_part(sagas.saga_id, '/', 1)))
     """
 )
 # For each transaction with several sagas, the calls of each action that the logs show as done, and how many of those

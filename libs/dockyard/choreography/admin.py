@@ -34,7 +34,7 @@ _SELECT_PAGE = """
     (SELECT * FROM dockyard.tracked_choreographies WHERE status <> 'ended' AND status = ANY(:statuses) AND {page})
     UNION ALL
     (SELECT * FROM dockyard.tracked_choreographies
-      WHERE :states && ARRAY['completed', 'rejected'] AND outcome = ANY(:states) AND {page})
+      WHERE :states && ARRAY['completed', 'compensated'] AND outcome = ANY(:states) AND {page})
 """
 # By the value of `newest_first`.
 SELECT_PAGE = {
@@ -122,7 +122,7 @@ class ChoreographySource:
                 _require_aborted(row)
                 await tracker.abort(tx, tx.id, row.failure_code, "republished by an operator")
             case OperatorActionType.CLOSE:
-                _require_closable(row, request, transaction, tx.now - row.last_progress_at)
+                _require_closable(row, request, transaction, tx.unit.context.clock.now() - row.last_progress_at)
                 await tracker.close(tx, tx.id, Failure(FORCE_CLOSED, "closed by an operator"))
             case _:
                 raise ConflictError(

@@ -99,7 +99,7 @@ END = text(
     """
     UPDATE dockyard.tracked_choreographies
        SET status = 'ended', parked_reason = '', last_progress_at = statement_timestamp(), failure_code = code,
-           outcome = CASE code WHEN '' THEN 'completed' ELSE 'rejected' END
+           outcome = CASE code WHEN '' THEN 'completed' ELSE 'compensated' END
       FROM unnest(:ids, :codes) AS ended (id, code)
      WHERE transaction_id = id AND kind = :kind AND status <> 'ended'
     """

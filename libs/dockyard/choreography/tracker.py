@@ -148,7 +148,8 @@ class ChoreographyTracker:
     def start(self, tx: Transaction, transaction_id: str) -> None:
         """Start tracking a choreography when `tx` commits. The id must be the key of all its events."""
         self._require_declared(tx)
-        tx.unit.defer(self._write, _Start(TRANSACTION_ID.check("id", transaction_id), tx.traceparent, tx.now))
+        now = tx.unit.context.clock.now()
+        tx.unit.defer(self._write, _Start(TRANSACTION_ID.check("id", transaction_id), tx.traceparent, now))
 
     def may_complete(self, tx: Transaction) -> bool:
         """Return whether the choreography was neither aborted nor ended when the subscriber got `tx` and its event."""

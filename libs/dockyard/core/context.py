@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -43,6 +44,8 @@ CLUSTER_POOL_SIZE = 2
 SHORT_LOCK_POOL_SIZE, RESERVED_POOL_SIZE = 4, 2
 # For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
 SHORT_LOCK_TIMEOUT_SECONDS = 0.1
+# The admin route that makes a service read its `time_offset` again. It exists only with a development key.
+TIME_OFFSET_PATH = "/v1/time-offset"
 
 
 def commit_failpoints(service: str) -> tuple[str, str]:
@@ -66,6 +69,8 @@ class ServiceContext:
         membership: The live replicas. Only a coordinator joins; otherwise every replica regards itself as the leader.
         safeguards: The implementations of the barrier, the inbox and the other safeguards.
         exit_stack: Closes resources when the service stops.
+        time_offset: How far `tx.now` is ahead of `clock`, because a test has advanced the time. Otherwise zero.
+        time_hooks: Called after a test has moved the due times.
     """
 
     name: str
@@ -82,6 +87,8 @@ class ServiceContext:
     tasks: list[BackgroundTask] = field(default_factory=list, init=False)
     shutdown_hooks: list[Callable[[], None]] = field(default_factory=list, init=False)
     drain_hooks: list[Callable[[], Awaitable[None]]] = field(default_factory=list, init=False)
+    time_offset: timedelta = field(default_factory=timedelta, init=False)
+    time_hooks: list[Callable[[], None]] = field(default_factory=list, init=False)
     _singletons: dict[object, Any] = field(default_factory=dict, init=False)
     _grpc_clients: dict[str, GrpcServiceClient] = field(default_factory=dict, init=False)
 

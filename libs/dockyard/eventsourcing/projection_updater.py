@@ -22,6 +22,7 @@ from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEv
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.payloads import describe_exception, to_safe_text
+from dockyard.runtime.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
 
 # One transaction applies at most this many events.
@@ -114,6 +115,7 @@ class ProjectionUpdater:
         self._name = name
         self._apply = apply
         self._guard = guard
+        declare_failpoints(f"projection.before-commit:{name}", f"projection.after-commit:{name}")
         self._is_first_batch = True
         # The errors of streams whose handler has ended its transaction, as a timeout does. The next one records them.
         self._unrecorded: dict[str, Exception] = {}
@@ -158,6 +160,10 @@ class ProjectionUpdater:
     async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         async with self._database.transaction() as connection:
             advanced = await self._advance_in(connection, apply)
+            if advanced[0].events:
+                failpoint(f"projection.before-commit:{self._name}")
+        if advanced[0].events:
+            failpoint(f"projection.after-commit:{self._name}")
         # The errors from a retry of quarantined streams are left for the next retry.
         for event in advanced[0].events:
             self._unrecorded.pop(event.stream_id, None)

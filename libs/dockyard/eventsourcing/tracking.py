@@ -69,17 +69,32 @@ class _Tracked:
 def add(tx: "Transaction", aggregate: Aggregate) -> None:
     """Track a new aggregate and the events that it has recorded so far. See `Transaction.add`."""
     cls, aggregates = type(aggregate), _get_tracked(tx.unit).aggregates
-    require_undamaged(aggregate)
-    if not is_new(aggregate):
-        raise ValueError(f"{cls.__name__} {aggregate.id} is not new; changes to a loaded aggregate need no `tx.add`")
-    if (cls, aggregate.id) in aggregates:
-        raise _already_exists_error(aggregate)
+    check_new(aggregate, aggregates)
     aggregates[cls, aggregate.id] = aggregate
     set_recorder(aggregate, partial(_on_record, tx, aggregate))
     if aggregate.version:
         _buffer(tx, aggregate)
     for event in list(aggregate.recorded_events):
         _notify(tx, aggregate, event)
+
+
+def check_new(aggregate: Aggregate, known: Collection[tuple[type[Aggregate], str]]) -> None:
+    """Raise as `Transaction.add` does, unless an aggregate is new, and none of the `known` classes and ids."""
+    cls = type(aggregate)
+    require_undamaged(aggregate)
+    if not is_new(aggregate):
+        raise ValueError(f"{cls.__name__} {aggregate.id} is not new; changes to a loaded aggregate need no `tx.add`")
+    if (cls, aggregate.id) in known:
+        raise _already_exists_error(aggregate)
+
+
+def check_version(aggregate: Aggregate, expected_version: int | None) -> None:
+    """Raise `ConflictError` if a version is expected, and the aggregate has another."""
+    if expected_version not in {None, aggregate.version}:
+        raise ConflictError(
+            f"{aggregate.id} is at version {aggregate.version}, not {expected_version}; read it again",
+            code="concurrent-update",
+        )
 
 
 async def prefetch(unit: UnitOfWork, cls: type[Aggregate], ids: Collection[str]) -> None:
@@ -100,11 +115,7 @@ async def load(tx: "Transaction", cls: type[A], aggregate_id: str, expected_vers
         raise aggregate
     if is_damaged(aggregate):
         aggregate = await _replace_damaged(tx.unit, aggregate)
-    if expected_version not in {None, aggregate.version}:
-        raise ConflictError(
-            f"{aggregate_id} is at version {aggregate.version}, not {expected_version}; read it again",
-            code="concurrent-update",
-        )
+    check_version(aggregate, expected_version)
     set_recorder(aggregate, partial(_on_record, tx, aggregate))
     tx.after_commit(partial(make_read_only, aggregate))
     return aggregate

@@ -214,6 +214,7 @@ class JobQueue:
         self._suspects_turn = context.get(Suspects).turn
         context.add_task(self.run)
         context.on_drain(self._drain)
+        context.time_hooks.append(self.wake)
 
     def declare(self, kind: JobKind) -> None:
         """Run the jobs of a kind. Call this at startup."""

@@ -70,6 +70,7 @@ class Importer:
         self._handlers = handlers
         self._topic_id = ""
         self._offsets: dict[str, int] = {}
+        self._begun: set[str] = set()
         self._retry_queue = RetryQueue(context, self.group, self._apply, is_grouped=False)
         context.get(start_key_purge)
 
@@ -118,6 +119,13 @@ class Importer:
             delivery = msgspec.structs.replace(delivery, type=ANY_TYPE)
         if offset < self._offsets[stream] or delivery.type not in {*self._handlers, ANY_TYPE, PROBLEM}:
             await self.advance(partition, delivery.number)
+            return
+        if stream not in self._begun:
+            # This record may have killed the previous process. A job counts its interrupted attempts.
+            async with self._moving(stream, delivery.number) as connection:
+                await self._retry_queue.add(connection, [delivery], "", interruptions=1)
+            self._begun.add(stream)
+            self._retry_queue.wake()
             return
         try:
             with process_spans(self.group, [delivery]) as (delivery,):

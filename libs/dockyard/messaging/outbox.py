@@ -99,20 +99,17 @@ class Publisher:
                 f"service {context.name!r} cannot publish to topic {topic.name!r}; "
                 "declare it with `service.publishes(topic)`"
             )
-        if not key:
-            raise ValueError(f"an event for topic {topic.name!r} needs a key, because this transaction has no id")
-        check_key(key, f"an event for topic {topic.name!r}")
-        codec = topic.codec(type(event))
+        data = encode_event(topic, event, key)
         topic.check_publisher(context.name, type(event))
         envelope = OutgoingEvent(
             id=context.ids.new("evt"),
             topic=topic.name,
-            type=codec.name,
+            type=topic.codec(type(event)).name,
             source=f"/services/{context.name}",
             subject=key,
             time=context.clock.now(),
             traceparent=traceparent,
-            data=check_size(codec.encode(event), f"the event {codec.name} with key {key!r}"),
+            data=data,
         )
         unit.defer(_insert_events, envelope)
         if self._relay is not None:
@@ -122,6 +119,15 @@ class Publisher:
         """Publish events that were committed outside a unit of work, as by `COMMIT PREPARED`."""
         if self._relay is not None:
             self._relay.wake()
+
+
+def encode_event(topic: Topic, event: object, key: str) -> bytes:
+    """Check a new event and its key, and return the event's bytes. Raises as `Transaction.publish` does."""
+    if not key:
+        raise ValueError(f"an event for topic {topic.name!r} needs a key, because this transaction has no id")
+    check_key(key, f"an event for topic {topic.name!r}")
+    codec = topic.codec(type(event))
+    return check_size(codec.encode(event), f"the event {codec.name} with key {key!r}")
 
 
 async def _insert_events(unit: UnitOfWork, events: list[OutgoingEvent]) -> None:

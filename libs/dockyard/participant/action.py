@@ -89,7 +89,7 @@ class Action(Generic[RequestT, ResultT]):
         self.participant = _validate_name("participant", participant)
         self.name = _validate_name("name", name)
         self.resource = _validate_name("resource", resource or name)
-        self.request_codec: Codec[RequestT] = Codec(request)
+        self.request_codec: Codec[RequestT] = Codec(request, keeps_unset=True)
         self.result_codec: Codec[ResultT] = Codec(result)
         refuse_personal_data(self.result_codec.type, f"the result of {name}")
         self._describe = describe

@@ -199,7 +199,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         """The codec with which a timer stores a request. Raises `TypeError` if the request's type has none."""
         if not isinstance(self._request_type, type):
             raise TypeError(f"{self.name} can be scheduled only if its request is annotated with one class, or None")
-        return codec_for(self._request_type)
+        return codec_for(self._request_type, keeps_unset=True)
 
     @property
     def timeout_seconds(self) -> float | None:

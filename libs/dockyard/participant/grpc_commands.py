@@ -236,11 +236,11 @@ async def execute_command(command: participant_pb2.Command, execute: CommandExec
         return _pending_result(pending)
     except DockyardError as error:
         result = _error_result(error)
-    except Exception:  # One command's error must not fail the rest of its batch.
+    except Exception as error:  # One command's error must not fail the rest of its batch.
         extra = {"transaction_id": command.transaction_id, "action": command.action, "step": command.step}
         with use_context(_trace_context(command)):
             log.exception("participant command raised an unexpected error", extra=extra)
-        result = _error_result(InDoubtError("the participant failed; see its log", code="internal"))
+        result = _error_result(InDoubtError(f"the handler raised {type(error).__name__}; see its log", code="internal"))
     COMMAND_COUNTERS[result.WhichOneof("outcome") or "result"].inc()
     return result
 

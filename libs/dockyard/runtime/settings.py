@@ -355,14 +355,17 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="Age at which an unfinished call to an outside system, left by a failure or crash, is repeated.",
     )
     recovery_interval_seconds: float = Field(
-        default=5.0, gt=0, le=600, description="Interval between checks for unfinished calls to outside systems."
+        default=5.0,
+        gt=0,
+        le=600,
+        description="Delay before a failed outside call is repeated for the first time, or a parked saga is resumed.",
     )
     call_park_after_seconds: float = Field(
         default=300.0,
         ge=0,
         le=86_400,
-        description="How long a call to an outside system may fail before it is parked. If the whole system is down,"
-        " its calls are parked only after a day.",
+        description="How long a call to an outside system, or the end of an expired hold, may fail before it is parked."
+        " During an outage, a call is parked only when its idempotency key expires.",
     )
 
     # Coordinators.

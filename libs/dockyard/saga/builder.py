@@ -1,7 +1,6 @@
 """The public API that declares a saga."""
 
 import copy
-import hashlib
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -27,7 +26,6 @@ from dockyard.saga.compiler import (
     Variant,
     check_waits,
     compile_variant,
-    step_action,
 )
 from dockyard.saga.definition import (
     CONCURRENCY_MAX,
@@ -47,8 +45,8 @@ from dockyard.saga.definition import (
     WaitActivity,
     is_valid_timeout,
 )
-from dockyard.saga.run import PendingStep, SagaRun, SagaStep
-from dockyard.saga.selection import DECLARED_NAME_LENGTH_MAX, expand, read_items, select
+from dockyard.saga.run import Failure, PendingStep, SagaRun, SagaStep
+from dockyard.saga.selection import DECLARED_NAME_LENGTH_MAX, expand, read_items, read_rejected_items, select
 from dockyard.transaction import Transaction
 
 InputT = TypeVar("InputT")
@@ -184,6 +182,9 @@ class ForEachStep(SagaStep[dict[str, ResultT]]):
         """Decode the results of all items, in their order. Raises `KeyError` if one is missing."""
         return read_items(self._step, self._step.name_in(mode), results)
 
+    def _read_rejections(self, results: Mapping[str, Any], mode: ExecutionMode) -> dict[str, Failure]:
+        return read_rejected_items(self._step.name_in(mode), results)
+
 
 class Saga(Generic[InputT]):
     """A distributed transaction: steps that either all complete, or are compensated in reverse order.
@@ -206,9 +207,9 @@ class Saga(Generic[InputT]):
     Args:
         name: The name under which instances are stored.
         input: The type of the input: a Pydantic model, dataclass, msgspec struct or protobuf message.
-        version: An instance always runs on the version that it started with. To change the steps or their names,
-            declare a new version, and keep passing the old one to the coordinator until its instances have ended.
-            Otherwise the service refuses to start.
+        version: An instance always runs on the version that it started with. To add or remove a step, raise the
+            version, and give the step `since` or `until`. For any other change of the steps, also pass the old
+            declaration to the coordinator until its instances have ended. Otherwise the service refuses to start.
         sensitive: The top-level fields of the input that are erased from the database when the saga ends. Those
             with personal data (see `dockyard.erasure`) need not be listed.
         retry: The default retry policy before the pivot: 14 attempts, up to 2 seconds apart.
@@ -219,6 +220,9 @@ class Saga(Generic[InputT]):
         concurrency_max: The number of instances that each replica runs at once, so three replicas run three times as
             many. The others are rows that wait for their turn. One that sleeps or waits for a signal does not count,
             and one that has a hold or must compensate does not wait. Defaults to 100.
+        one_per_key: Instances with the same `business_key` take turns, in the order of their start, across all
+            replicas, versions and variants. One that waits or is parked keeps its turn. A later saga of the same
+            transaction shares it, and an aborted one does not wait for it. Other sagas are not affected.
         first_step: The name under which the saga's start and its `on_failure` function appear in logs and traces.
         group_commit: Let the local steps, pivots and `on_failure` functions of many sagas share database transactions.
             See `Service.action` for what a group shares.
@@ -239,11 +243,19 @@ class Saga(Generic[InputT]):
         completion_retry: RetryPolicy = LONG_RETRY,
         outage_wait_seconds: float = 0.0,
         concurrency_max: int | None = None,
+        one_per_key: bool = False,
         first_step: str = "start",
         group_commit: bool = False,
     ) -> None:
         self._declaration = Declaration(
-            name, Codec(input), tuple(sensitive), first_step, retry, completion_retry, group_commit
+            name,
+            Codec(input, keeps_unset=True),
+            tuple(sensitive),
+            first_step,
+            retry,
+            completion_retry,
+            group_commit,
+            one_per_key,
         )
         limit = CONCURRENCY_MAX if concurrency_max is None else concurrency_max
         self._variant = Variant(name, version, ExecutionMode.IMMEDIATE, limit, outage_wait_seconds)
@@ -273,6 +285,9 @@ class Saga(Generic[InputT]):
         on_pending: PendingFunction[InputT] | None = None,
         retry: RetryPolicy | None = None,
         timeout_seconds: float | None = None,
+        continue_if_rejected: bool = False,
+        since: int = 1,
+        until: int | None = None,
     ) -> SagaStep[ResultT]:
         """Add a step that calls a participant's action, and return the key to its result.
 
@@ -294,6 +309,12 @@ class Saga(Generic[InputT]):
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt. Defaults to 5 seconds more than the action's timeout, if its
                 contract or this service declares one, and otherwise to 5.
+            continue_if_rejected: If the participant rejects the action, and has stored that, the saga continues. The
+                step then has no result and no compensation, and `run.rejection(step)` is the reason. A step whose
+                outcome is in doubt is never skipped. Not for the pivot, or for a hold of TCC or two-phase commit.
+            since: The first version of the saga that has this step. Unfinished sagas of earlier versions run without
+                it, so read its result with `run.get`. Remove the option once they have ended.
+            until: The last version that has this step. Remove the step once the sagas up to that version have ended.
         """
         check_plain_function(request, "run")
         activity = RemoteActivity(action, name or action.name, build_request=request, timeout_seconds=timeout_seconds)
@@ -302,6 +323,7 @@ class Saga(Generic[InputT]):
             check_handler(on_pending, "tx", "run", "pending")
             hook = LocalActivity(f"{step.name}:pending", on_pending, name_of(on_pending), must_succeed=True)
             step = replace(step, on_pending=hook)
+        step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
         return SagaStep(self._add(step, retry, compensate=compensate, when=when))
 
     def for_each(  # noqa: PLR0913  (independent keyword-only options)
@@ -316,6 +338,9 @@ class Saga(Generic[InputT]):
         compensate: bool = True,
         retry: RetryPolicy | None = None,
         timeout_seconds: float | None = None,
+        continue_if_rejected: bool = False,
+        since: int = 1,
+        until: int | None = None,
     ) -> ForEachStep[ResultT]:
         """Add a step that calls an action once for each item, and return the key to a dict of the results.
 
@@ -334,6 +359,10 @@ class Saga(Generic[InputT]):
             compensate: Pass False if the action has no effect to reverse.
             retry: Replaces the saga's retry policy for each item.
             timeout_seconds: The timeout of each attempt. See `step`.
+            continue_if_rejected: Go on after an item's rejection. The result then has only the other items, and
+                `run.rejections(step)` has the reasons by key. See `step`.
+            since: The first version of the saga that has this step. See `step`.
+            until: The last one.
         """
         check_plain_function(requests, "run")
         check_plain_function(key, "request")
@@ -346,6 +375,7 @@ class Saga(Generic[InputT]):
             raise self._error(f"{activity.key}: pass a `name` of at most {DECLARED_NAME_LENGTH_MAX} characters")
         step = _remote_step(activity, name, self._next_kind(pivot=False), compensate=compensate)
         step = replace(step, selector=Items(requests, key, items_max), parallel_max=parallel_max)
+        step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
         return ForEachStep(self._add(step, retry, compensate=compensate))
 
     def wait(
@@ -356,6 +386,8 @@ class Saga(Generic[InputT]):
         timeout: timedelta | TimeoutFunction[InputT],
         default: SignalT | None = None,
         when: ConditionFunction[InputT] | None = None,
+        since: int = 1,
+        until: int | None = None,
     ) -> WaitStep[SignalT]:
         """Add a step that waits for a signal from `Coordinator.signal`, and return the key to that signal.
 
@@ -369,22 +401,33 @@ class Saga(Generic[InputT]):
                 `datetime` with a time zone. After it the saga compensates, with the code `wait-timed-out`.
             default: Continue with this signal after the timeout instead. A wait after the pivot needs one.
             when: The step's condition. See `step`.
+            since: The first version of the saga that has this step. See `step`.
+            until: The last one.
         """
         codec, kind = Codec(signal), self._next_kind(pivot=False)
         refuse_personal_data(signal, f"the signal of {name}")
         if default is None and kind is StepKind.RETRIABLE:
             raise self._error(f"the wait {name} is after the pivot, so its timeout cannot compensate: pass a `default`")
         activity = WaitActivity(timeout, has_signal=True, default=None if default is None else codec.to_json(default))
-        return WaitStep(self._add_wait(Step(name, activity, kind=kind, result_codec=codec), timeout, when))
+        step = Step(name, activity, kind=kind, result_codec=codec, since=since, until=until)
+        return WaitStep(self._add_wait(step, timeout, when))
 
     def sleep(
-        self, name: str, duration: timedelta | TimeoutFunction[InputT], *, when: ConditionFunction[InputT] | None = None
+        self,
+        name: str,
+        duration: timedelta | TimeoutFunction[InputT],
+        *,
+        when: ConditionFunction[InputT] | None = None,
+        since: int = 1,
+        until: int | None = None,
     ) -> None:
         """Add a step that waits for some time, or until a date. Before the pivot, an abort ends it. See `wait`."""
         activity = WaitActivity(duration, has_signal=False)
-        self._add_wait(Step(name, activity, kind=self._next_kind(pivot=False)), duration, when)
+        self._add_wait(
+            Step(name, activity, kind=self._next_kind(pivot=False), since=since, until=until), duration, when
+        )
 
-    def undo(
+    def undo(  # noqa: PLR0913  (independent keyword-only options)
         self,
         action: Action[Any, Any],
         *,
@@ -394,6 +437,8 @@ class Saga(Generic[InputT]):
         pivot: bool = False,
         retry: RetryPolicy | None = None,
         timeout_seconds: float | None = None,
+        since: int = 1,
+        until: int | None = None,
     ) -> None:
         """Add a step that compensates what another saga of the same transaction has done with an action.
 
@@ -414,6 +459,8 @@ class Saga(Generic[InputT]):
                 If it rejects a later one, the saga is parked.
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt. See `step`.
+            since: The first version of the saga that has this step. See `step`.
+            until: The last one.
         """
         subject, kind = step or action.name, self._next_kind(pivot=pivot)
         if kind is StepKind.COMPENSATABLE:
@@ -421,7 +468,8 @@ class Saga(Generic[InputT]):
         if saga_id is not None:
             check_plain_function(saga_id, "run")
         activity = RemoteActivity(action, step, Operation.UNDO, timeout_seconds=timeout_seconds)
-        self._add(Step(name or f"undo-{subject}", activity, kind=kind, undoes=OtherSteps(action, step, saga_id)), retry)
+        undo = Step(name or f"undo-{subject}", activity, kind=kind, undoes=OtherSteps(action, step, saga_id))
+        self._add(replace(undo, since=since, until=until), retry)
 
     def local(
         self,
@@ -431,6 +479,9 @@ class Saga(Generic[InputT]):
         when: ConditionFunction[InputT] | None = None,
         retry: RetryPolicy | None = None,
         timeout_seconds: float | None = None,
+        continue_if_rejected: bool = False,
+        since: int = 1,
+        until: int | None = None,
     ) -> Callable[[LocalFunction[InputT, ResultT]], LocalStep[InputT, ResultT]]:
         """Return a decorator that adds a step `(tx, run) -> result` in the coordinator's own database.
 
@@ -445,10 +496,16 @@ class Saga(Generic[InputT]):
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt, and of the compensation. Defaults to the setting
                 `HANDLER_TIMEOUT_SECONDS`.
+            continue_if_rejected: Treat a rejection as a result. See `step`.
+            since: The first version of the saga that has this step. See `step`.
+            until: The last one.
         """
 
         def declare(function: LocalFunction[InputT, ResultT]) -> LocalStep[InputT, ResultT]:
             step = _local_step(function, name, self._next_kind(pivot=False), timeout_seconds)
+            step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
+            if continue_if_rejected and isinstance(step.do, LocalActivity):
+                step = replace(step, do=replace(step.do, must_succeed=False))
             return LocalStep(self._declaration, self._add(step, retry, compensate=compensate, when=when), function)
 
         return declare
@@ -465,6 +522,9 @@ class Saga(Generic[InputT]):
         timeout_seconds: float = TIMEOUT_SECONDS,
         key_lifetime: timedelta | None = KEY_LIFETIME,
         idempotent: Literal[False] = False,
+        continue_if_rejected: bool = False,
+        since: int = 1,
+        until: int | None = None,
     ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]: ...
     @overload
     def external(
@@ -477,8 +537,11 @@ class Saga(Generic[InputT]):
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
         idempotent: Literal[True],
+        continue_if_rejected: bool = False,
+        since: int = 1,
+        until: int | None = None,
     ) -> Callable[[IdempotentFunction[InputT, ResultT]], IdempotentStep[InputT, ResultT]]: ...
-    def external(
+    def external(  # noqa: PLR0913  (independent keyword-only options)
         self,
         *,
         name: str = "",
@@ -489,6 +552,9 @@ class Saga(Generic[InputT]):
         timeout_seconds: float = TIMEOUT_SECONDS,
         key_lifetime: timedelta | None = KEY_LIFETIME,
         idempotent: bool = False,
+        continue_if_rejected: bool = False,
+        since: int = 1,
+        until: int | None = None,
     ) -> Callable[[Any], SagaStep[Any]]:
         """Return a decorator that adds a step `(call, run) -> result` that calls an outside system.
 
@@ -514,6 +580,9 @@ class Saga(Generic[InputT]):
                 again, and an attempt that timed out may overlap its compensation. If a step without a compensation is
                 rejected after an attempt in doubt, it is retried and then parked, unless the error has
                 `is_stored=True`. It is repeated at any age, so it must not rely on a key that expires.
+            continue_if_rejected: Treat a rejection as a result. With `idempotent=True`, it needs `is_stored=True`.
+            since: The first version of the saga that has this step. See `step`.
+            until: The last one.
         """
         if idempotent and key_lifetime not in {KEY_LIFETIME, None}:
             raise self._error("a step with `idempotent=True` is repeated at any age: remove that to use `key_lifetime`")
@@ -524,6 +593,7 @@ class Saga(Generic[InputT]):
                 step = _idempotent_step(function, name, kind, timeout_seconds)
             else:
                 step = replace(self._external_step(function, name, kind, timeout_seconds), key_lifetime=key_lifetime)
+            step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
             step = self._add(step, retry, compensate=compensate, when=when)
             return (IdempotentStep if idempotent else ExternalStep)(self._declaration, step, function)
 
@@ -669,16 +739,17 @@ class Saga(Generic[InputT]):
         """
         codec = self._declaration.input_codec
         run = SagaRun(codec, self._variant.mode, transaction_id, codec.to_json(saga_input), {})
-        remote = (step for step in self._declaration.steps.values() if isinstance(step.do, RemoteActivity))
+        steps = self._declaration.at_version(self.version).steps.values()
+        remote = (step for step in steps if isinstance(step.do, RemoteActivity))
         declared = (step for step in remote if not step.is_external)
         selected = (expand(step, select(step, run)) if step.selector else [step] for step in declared)
-        activities = (step.do for steps in selected for step in steps if isinstance(step.do, RemoteActivity))
+        activities = (step.do for items in selected for step in items if isinstance(step.do, RemoteActivity))
         return [(activity.action, activity.build_request(run)) for activity in activities if activity.build_request]
 
     def _derive(self, variant: Variant) -> Self:
         if self._variant.mode is not ExecutionMode.IMMEDIATE:
             raise self._error("call `as_tcc` and `as_two_phase` on the original saga")
-        check_waits(self._declaration, variant)
+        check_waits(self._declaration.at_version(self.version), variant)
         derived = copy.copy(self)
         derived._variant = variant
         return derived
@@ -698,10 +769,7 @@ class Saga(Generic[InputT]):
         name, codec = name or _step_name_of(function), _result_codec_of(function)
         if not NAME_PATTERN.fullmatch(name) or len(name) > DECLARED_NAME_LENGTH_MAX:
             raise self._error(f"{name}: pass a `name` of at most {DECLARED_NAME_LENGTH_MAX} letters, digits, - and _")
-        action_name = f"{self.name}-v{self.version}-{name}"
-        if not NAME_PATTERN.fullmatch(action_name):
-            action_name = f"{name[:40]}-{hashlib.sha256(action_name.encode()).hexdigest()[:16]}"
-        action = step_action(ANY_COORDINATOR, action_name, codec)
+        action = Action(ANY_COORDINATOR, name, request=NoneType, result=codec.type)  # The compiler renames it.
         activity = RemoteActivity(
             action, name, build_request=lambda _: None, timeout_seconds=timeout_seconds, function=function
         )
@@ -733,6 +801,7 @@ class Saga(Generic[InputT]):
             raise self._error(f"two steps are named {step.name}; pass another `name`")
         if is_before_pivot and isinstance(step.do, RemoteActivity) and step.do.action.name == ERASE_ACTION_NAME:
             raise self._error(f"{step.name} cannot be compensated: pass `pivot=True` to it or to an earlier step")
+        self._check_options(step)
         if when is not None:
             check_plain_function(when, "run")
             if step.kind is StepKind.PIVOT:
@@ -747,6 +816,19 @@ class Saga(Generic[InputT]):
         )
         return declaration.steps[step.name]
 
+    def _check_options(self, step: Step) -> None:
+        if step.kind is StepKind.PIVOT and (step.continues_if_rejected or step.since != 1 or step.until is not None):
+            raise self._error(
+                f"the pivot {step.name} decides the saga: remove `continue_if_rejected`, `since` and `until`"
+            )
+        if not 1 <= step.since <= self.version:
+            raise self._error(f"{step.name} has since={step.since}: pass that `version` or a later one to `Saga`")
+        if step.until is not None and not step.since <= step.until < self.version:
+            raise self._error(
+                f"{step.name} has until={step.until}, which is the last version with the step: it must be at least"
+                f" `since`, and below the saga's version {self.version}"
+            )
+
     def _check_new_hook(self, name: str, existing: object, timeout_seconds: float | None = None) -> None:
         if self._declaration.is_compiled:
             raise self._error(f"declare {name} before `service.coordinator`")
@@ -759,9 +841,20 @@ class Saga(Generic[InputT]):
         return InvalidSagaDefinitionError(f"saga {self.name}: {problem}")
 
 
-def compile_saga(saga: Saga[Any], coordinator: str = ANY_COORDINATOR) -> CompiledSaga:
-    """Check a saga's declaration and build its plan. `Service.coordinator` calls this, and no step can follow it."""
-    return compile_variant(saga._declaration, saga._variant, coordinator)
+def compile_saga(saga: Saga[Any], coordinator: str = ANY_COORDINATOR, version: int | None = None) -> CompiledSaga:
+    """Check a saga's declaration and build the plan of a version, by default the newest. No step can follow this."""
+    if version not in {None, *list_versions(saga)}:
+        raise ValueError(f"no step of saga {saga.name} has a `since` or `until` that describes version {version}")
+    saga._declaration.is_compiled = True
+    variant = replace(saga._variant, version=version or saga.version)
+    return compile_variant(saga._declaration.at_version(variant.version), variant, coordinator)
+
+
+def list_versions(saga: Saga[Any]) -> range:
+    """Return the versions that a declaration describes: from the last one before its oldest change to its own."""
+    steps = saga._declaration.steps.values()
+    before_changes = [*(step.since - 1 for step in steps), *(step.until for step in steps)]
+    return range(min(filter(None, before_changes), default=saga.version), saga.version + 1)
 
 
 def _remote_step(activity: RemoteActivity, name: str, kind: StepKind, *, compensate: bool) -> Step:

@@ -5,6 +5,7 @@ TCC and two-phase commit are sagas too: the tries or prepares are compensatable 
 the confirms or commits are retriable steps. See docs/coordination.md.
 """
 
+import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -14,7 +15,7 @@ from typing import Any
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.execution.barrier import Operation
 from dockyard.jobs.retry_rule import RetryPolicy
-from dockyard.participant.action import Action
+from dockyard.participant.action import NAME_PATTERN, Action
 from dockyard.payloads import Codec
 from dockyard.saga.definition import (
     HOLDING_QUEUE_WAIT_SECONDS,
@@ -61,6 +62,7 @@ class Declaration:
     retry: RetryPolicy
     completion_retry: RetryPolicy
     group_commit: bool
+    one_per_key: bool
     steps: dict[str, Step] = field(default_factory=dict)
     on_failure: LocalActivity | None = None
     on_abort: Hook | None = None
@@ -68,6 +70,11 @@ class Declaration:
     prefetch: Prefetch | None = None
     open_group: str = ""
     is_compiled: bool = False
+
+    def at_version(self, version: int) -> "Declaration":
+        """Return a copy with only the steps of one version."""
+        steps = {name: step for name, step in self.steps.items() if step.since <= version <= (step.until or version)}
+        return replace(self, steps=steps)
 
     def add_compensation(self, name: str, activity: Any) -> None:
         """Give a step its compensation, with the timeout of its action. Raises `InvalidSagaDefinitionError`."""
@@ -143,7 +150,7 @@ class CompiledSaga:
 
 
 def compile_variant(declaration: Declaration, variant: Variant, coordinator: str) -> CompiledSaga:
-    """Build the plan of one variant of a saga for the service `coordinator`, and close its declaration.
+    """Build the plan of one variant of a saga for the service `coordinator`.
 
     Raises:
         InvalidSagaDefinitionError: If the saga could leave work half done or never finish.
@@ -151,8 +158,8 @@ def compile_variant(declaration: Declaration, variant: Variant, coordinator: str
     if not declaration.steps:
         raise InvalidSagaDefinitionError(f"saga {variant.name} has no steps; declare them before `service.coordinator`")
     check_waits(declaration, variant)
-    declaration.is_compiled = True
-    steps = tuple(_with_saga_options(step, declaration, coordinator) for step in _arrange_steps(declaration, variant))
+    arranged = _arrange_steps(declaration, variant)
+    steps = tuple(_with_saga_options(step, declaration, variant.version, coordinator) for step in arranged)
     holding_seconds = variant.hold_timeout.total_seconds() / 2 or HOLDING_QUEUE_WAIT_SECONDS
     plan = SagaPlan(
         variant.name,
@@ -168,9 +175,12 @@ def compile_variant(declaration: Declaration, variant: Variant, coordinator: str
     return CompiledSaga(plan, declaration)
 
 
-def step_action(coordinator: str, name: str, result_codec: Codec[Any]) -> Action[None, Any]:
+def _step_action(coordinator: str, prefix: str, step: Step) -> Action[None, Any]:
     """Return the contract of the action that runs an external step."""
-    return Action(coordinator, name, request=NoneType, result=result_codec.type)
+    name = f"{prefix}-{step.name}"
+    if not NAME_PATTERN.fullmatch(name):
+        name = f"{step.name[:40]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+    return Action(coordinator, name, request=NoneType, result=step.result_codec.type)
 
 
 def check_waits(declaration: Declaration, variant: Variant) -> None:
@@ -203,6 +213,11 @@ def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]
     if variant.mode is not ExecutionMode.IMMEDIATE and not held:
         raise InvalidSagaDefinitionError(
             f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
+        )
+    if continued := [step.name for step in held if step.continues_if_rejected]:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} confirms all of its holds or none: remove `continue_if_rejected` from {continued[0]},"
+            " or run it as a saga"
         )
     name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
     yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)
@@ -256,12 +271,12 @@ def _pivot_steps(pivot: Step | None, declaration: Declaration, variant: Variant,
     return [pivot] if is_first else [Step(name, decide, NOTHING_TO_UNDO, retry=declaration.retry), pivot]
 
 
-def _with_saga_options(step: Step, declaration: Declaration, coordinator: str) -> Step:
+def _with_saga_options(step: Step, declaration: Declaration, version: int, coordinator: str) -> Step:
     """Pass to a step's activities what is not known at its declaration, such as `prefetch` and the coordinator."""
 
     def configure(activity: Any) -> Any:
         if isinstance(activity, RemoteActivity) and activity.function is not None:
-            return replace(activity, action=step_action(coordinator, activity.action.name, step.result_codec))
+            return replace(activity, action=_step_action(coordinator, f"{declaration.name}-v{version}", step))
         if not isinstance(activity, LocalActivity):
             return activity
         prefetch = declaration.prefetch if activity.handler else None

@@ -29,12 +29,12 @@ from dockyard.runtime.failpoints import declare_failpoints
 from dockyard.runtime.request_metadata import Deadline
 from dockyard.saga.admin.service import DistributedTransactionAdmin
 from dockyard.saga.admin.types import DistributedTransactionSource, Timeline
-from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal
+from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal, list_versions
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteActivity, SagaPlan
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import SagaStatus, to_abort_failure, transaction_id_of
-from dockyard.saga.runtime import CoordinatorRuntime
+from dockyard.saga.runtime import CoordinatorRuntime, NewSaga
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.undo import check_undo_steps, undoes_first_saga
 from dockyard.saga.versions import DeclaredSagas, register_sagas
@@ -87,10 +87,11 @@ def compile_sagas(
     """Compile a service's sagas, and return them by name and version. Raises `InvalidSagaDefinitionError`."""
     compiled: dict[tuple[str, int], CompiledSaga] = {}
     for saga in sagas:
-        if (saga.name, saga.version) in compiled:
-            raise InvalidSagaDefinitionError(f"version {saga.version} of saga {saga.name} is declared twice")
-        compiled[saga.name, saga.version] = compile_saga(saga, coordinator)
-        declare_failpoints(*saga_failpoints(compiled[saga.name, saga.version].plan))
+        for version in list_versions(saga):
+            if (saga.name, version) in compiled:
+                raise InvalidSagaDefinitionError(f"version {version} of saga {saga.name} is declared twice")
+            compiled[saga.name, version] = compile_saga(saga, coordinator, version)
+            declare_failpoints(*saga_failpoints(compiled[saga.name, version].plan))
     check_undo_steps([saga.plan for saga in compiled.values()], choreographed)
     return compiled
 
@@ -113,6 +114,7 @@ class Coordinator:
         fingerprint: object = None,
         wait_seconds: float = 5.0,
         id_prefix: str = "saga",
+        business_key: str = "",
     ) -> SagaStatus:
         """Start a saga once for each idempotency key, wait for it as `wait` does, and return its status.
 
@@ -128,6 +130,7 @@ class Coordinator:
                 input.
             wait_seconds: How long to wait for the saga. Defaults to 5. With 0, this returns once the saga is stored.
             id_prefix: The start of the saga's id, which is `status.saga_id`. Defaults to `saga`.
+            business_key: What the saga is about. See `start`. It is not the idempotency key.
 
         Raises:
             IdempotencyKeyReusedError: If the key was used with a different request.
@@ -139,9 +142,12 @@ class Coordinator:
         refuse_inside_transaction(f"run the saga {saga.name}", "write `sagas.start(tx, saga, saga_id, input)`")
         runtime = self._running().runtime
         saga_id = runtime.context.ids.new(id_prefix)
-        return await runtime.run(self._find(saga, saga_id), saga_id, saga_input, key, fingerprint, wait_seconds)
+        new = NewSaga.of(self._find(saga, saga_id), saga_id, saga_input, business_key)
+        return await runtime.run(new, key, fingerprint, wait_seconds)
 
-    def start(self, tx: Transaction, saga: Saga[InputT], saga_id: str, saga_input: InputT) -> None:
+    def start(
+        self, tx: Transaction, saga: Saga[InputT], saga_id: str, saga_input: InputT, *, business_key: str = ""
+    ) -> None:
         """Start a saga if and when `tx` commits. From then on it reaches an end or is parked, even after a crash.
 
         Args:
@@ -151,14 +157,17 @@ class Coordinator:
                 as in `f"{trip_id}/refund-2"`, and has its own effects. Repeating a start has no effect. The commit
                 fails with `ConflictError` if the id belongs to another saga, or to one with another input.
             saga_input: The value that the steps get as `run.input`.
+            business_key: What the saga is about, such as `account:42`, in up to 200 printable characters. Operators
+                find sagas by it, and those of a saga with `one_per_key=True` take turns. No erasure removes it, so it
+                must not be personal data.
 
         Raises:
-            ValueError: If the coordinator does not have the saga, or the id has another form.
+            ValueError: If the coordinator does not have the saga, the id has another form, or a needed key is missing.
             InvalidRequestError: If the input is over 1 MiB, or has a NUL character, which PostgreSQL cannot store.
             UnavailableError: If this replica is cut off from a participant that another replica can reach.
         """
-        compiled = self._find(saga, saga_id)
-        self._running().runtime.start(tx, compiled, saga_id, saga_input)
+        new = NewSaga.of(self._find(saga, saga_id), saga_id, saga_input, business_key)
+        tx._start_saga(new, lambda: self._running().runtime.start(tx, new))
 
     def _find(self, saga: Saga[Any], saga_id: str) -> CompiledSaga:
         compiled = self._sagas.get((saga.name, saga.version))

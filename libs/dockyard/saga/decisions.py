@@ -32,11 +32,12 @@ LOCK = text(
      WHERE saga_id = :saga_id FOR UPDATE
     """
 )
-# `wake_at` ends the saga's wait, or one that it is about to begin.
+# `wake_at` ends the saga's wait, or one that it is about to begin. A queued saga runs no step, so it needs no turn.
 ABORT = text(
     """
     UPDATE dockyard.sagas
-       SET decision = 'abort', abort_code = :code, abort_message = :message, wake_at = now(), is_urgent = true
+       SET decision = 'abort', abort_code = :code, abort_message = :message, wake_at = now(), is_urgent = true,
+           turn = CASE WHEN queued_as IS NULL THEN turn END, queued_as = NULL
      WHERE saga_id = :saga_id
     """
 )

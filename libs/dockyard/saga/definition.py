@@ -240,6 +240,9 @@ class Step:
         cancel_pending: For an external step, the application's function that cancels its pending call.
         poll: For an external step, the application's function that reads the state of its pending call.
         key_lifetime: For an external step, how long a call may be repeated. None for no limit.
+        continues_if_rejected: True if a stored rejection is the step's result, and not the saga's failure.
+        since: The first version of the saga that has the step.
+        until: The last one, or None.
     """
 
     name: str
@@ -262,6 +265,9 @@ class Step:
     cancel_pending: Callable[..., Awaitable[None]] | None = None
     poll: Callable[..., Awaitable[Any]] | None = None
     key_lifetime: timedelta | None = None
+    continues_if_rejected: bool = False
+    since: int = 1
+    until: int | None = None
 
     @property
     def is_external(self) -> bool:
@@ -357,10 +363,19 @@ class SagaPlan:
         return [step for step in self.steps if isinstance(step.do, WaitActivity) and step.do.has_signal]
 
     def new_run(
-        self, saga_id: str, stored_input: Any, results: Mapping[str, Any], failure: Failure | None = None
+        self,
+        saga_id: str,
+        stored_input: Any,
+        results: Mapping[str, Any],
+        failure: Failure | None = None,
+        *,
+        step: Step | None = None,
     ) -> SagaRun[Any]:
-        """Return what the application's functions see of an instance with this stored input and these results."""
-        return SagaRun(self.input_codec, self.mode, saga_id, stored_input, results, failure)
+        """Return what the application's functions see of an instance. Those of `step` cannot read its siblings."""
+        run: SagaRun[Any] = SagaRun(self.input_codec, self.mode, saga_id, stored_input, results, failure)
+        if step is not None and step.group:
+            run._siblings = {other.declared_name for other in self.steps if other.group == step.group}
+        return run
 
 
 def is_valid_timeout(seconds: float | None) -> bool:

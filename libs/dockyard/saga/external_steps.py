@@ -79,7 +79,8 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
         if (saga := self._get_runtime().find_definition(instance)) is None:
             raise other_steps_error(instance.saga, instance.version)
         failure = state.failure if is_compensating else None
-        return saga.plan.new_run(instance.saga_id, instance.input, state.results, failure)
+        step = None if is_compensating else saga.plan.step(self._step.name)
+        return saga.plan.new_run(instance.saga_id, instance.input, state.results, failure, step=step)
 
     async def _load_saga(self, call: ExternalCall) -> StoredSaga | None:
         runtime = self._get_runtime()
@@ -100,6 +101,6 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
 
 
 def list_external_steps(sagas: Iterable[CompiledSaga]) -> list[Step]:
-    """Return the external steps of sagas. The variants of a saga share their declaration, and therefore their steps."""
-    by_declaration = {id(saga.declaration): saga for saga in sagas}
-    return [step for saga in by_declaration.values() for step in saga.plan.steps if step.is_external]
+    """Return the external steps of sagas. The variants of a saga share them."""
+    steps = (step for saga in sagas for step in saga.plan.steps if step.is_external)
+    return list({step.do.action.name: step for step in steps if isinstance(step.do, RemoteActivity)}.values())

@@ -35,6 +35,7 @@ PARKED = "parked"
 ENDED = "ended"
 # A marker that is never stored. A resumed saga is running or compensating, depending on its earlier entries.
 RESUMED = "resumed"
+BUSINESS_KEY_LENGTH_MAX = 200
 
 
 class SagaInstance(msgspec.Struct, frozen=True):
@@ -52,6 +53,8 @@ class SagaInstance(msgspec.Struct, frozen=True):
         sensitive: The top-level keys that are erased from the stored input when the saga ends. It is not loaded.
         steps_hash: Identifies the steps that the saga started with. See `dockyard.saga.versions`.
         woke_at: When the saga last woke up from a wait, if it has.
+        business_key: What the saga is about, or empty.
+        turn: Sagas with the same value run one after another. See `SagaLog.pass_turns`.
     """
 
     saga_id: str
@@ -65,6 +68,8 @@ class SagaInstance(msgspec.Struct, frozen=True):
     sensitive: tuple[str, ...] = ()
     steps_hash: str = ""
     woke_at: datetime | None = None
+    business_key: str = ""
+    turn: str | None = None
 
     @property
     def active_since(self) -> datetime:
@@ -84,7 +89,8 @@ class StoredSaga(msgspec.Struct, frozen=True):
     """A saga instance as loaded from storage, with its status and its whole log, oldest entry first.
 
     `abort` is the abort in the saga's row, which the log may not show yet. `wake_at` is when a waiting saga wakes up.
-    A saga `is_urgent` if it has a hold or a prepared transaction, or must compensate.
+    A saga `is_urgent` if it has a hold or a prepared transaction, or must compensate. While it waits for the turn of
+    its business key, `blocked_by` has the id and the status of the first saga with that key.
     """
 
     instance: SagaInstance
@@ -93,6 +99,7 @@ class StoredSaga(msgspec.Struct, frozen=True):
     abort: CancelRequested | None = None
     wake_at: datetime | None = None
     is_urgent: bool = False
+    blocked_by: str | None = None
 
     @property
     def entries(self) -> list[AnyLogEntry]:
@@ -215,6 +222,13 @@ class SagaLog(Protocol):
 
         Those that were interrupted come first, and then those that have been due for longest. A saga that this process
         cannot decode is None.
+        """
+        ...
+
+    async def pass_turns(self, turns: Collection[str] | None, /) -> None:
+        """Make the next saga of each turn runnable, unless an unfinished one has that turn. None selects all turns.
+
+        A saga with a turn is stored as queued, so its start takes no lock. The sagas of one transaction share a turn.
         """
         ...
 

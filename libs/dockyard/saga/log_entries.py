@@ -15,6 +15,8 @@ CANCEL_REQUESTED = "cancel-requested"
 REQUEST_FAILED = "request-failed"
 # The code of a wait or a pending action that has timed out.
 WAIT_TIMED_OUT = "wait-timed-out"
+# The code of a step whose last attempt has raised an unexpected exception.
+INTERNAL = "internal"
 
 
 class FaultKind(StrEnum):
@@ -126,13 +128,14 @@ class StepRejected(BaseLogEntry, frozen=True, tag="StepRejected"):
     """A saga log entry recording that the participant rejected an attempt of a step's action.
 
     That attempt had no effect. An earlier one may have had one, unless the rejection `is_stored` under the step's
-    idempotency key.
+    idempotency key. If the saga `continues`, the rejection is stored, and is the step's result.
     """
 
     step: str
     code: str
     message: str
     is_stored: bool = False
+    continues: bool = False
 
 
 class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
@@ -141,6 +144,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`), or
     waits for a participant's queue or next release. The attempt then does not count towards the retry limit, unless
     `kind` is `IN_DOUBT`. `wait_seconds` is positive if the participant or an outside system has asked for a pause.
+    `is_bug` is true if the step's code has raised an unexpected exception, which `message` names.
     """
 
     step: str
@@ -149,6 +153,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     message: str
     awaits_recovery: bool = False
     wait_seconds: float = 0.0
+    is_bug: bool = False
 
 
 class PivotDecided(BaseLogEntry, frozen=True, tag="PivotDecided"):

@@ -42,17 +42,20 @@ from dockyard.telemetry.logs import get_logger
 
 # The parts of a statement that inserts new sagas, each without an owner and due now. See `saga_columns`.
 NEW_SAGA_PARAMETERS = (
-    *text_arrays("saga_ids", "sagas", "inputs", "traceparents", "sensitive", "steps_hashes"),
+    *text_arrays("saga_ids", "sagas", "inputs", "traceparents", "sensitive", "steps_hashes", "business_keys", "turns"),
     *integer_arrays("versions"),
     *timestamp_arrays("started_at"),
 )
 INSERT_NEW_SAGAS = """
     INSERT INTO dockyard.sagas
-           (saga_id, saga, version, input, traceparent, started_at, updated_at, wake_at, sensitive, steps_hash)
+           (saga_id, saga, version, input, traceparent, started_at, updated_at, wake_at, sensitive, steps_hash,
+            business_key, turn, queued_as)
     SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, now(),
-           string_to_array(sensitive, ','), steps_hash
-      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :sensitive, :steps_hashes)
-           AS new (saga_id, saga, version, input, traceparent, started_at, sensitive, steps_hash)
+           string_to_array(sensitive, ','), steps_hash,
+           business_key, turn, CASE WHEN turn IS NOT NULL THEN nextval('dockyard.saga_queue') END
+      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :sensitive, :steps_hashes,
+                  :business_keys, :turns)
+           AS new (saga_id, saga, version, input, traceparent, started_at, sensitive, steps_hash, business_key, turn)
 """
 INSERT_SAGAS = text(f"{INSERT_NEW_SAGAS} ON CONFLICT (saga_id) DO NOTHING RETURNING saga_id").bindparams(
     *NEW_SAGA_PARAMETERS
@@ -142,7 +145,10 @@ APPEND_RECORDS = text(
 # has been suspended since, and miss its abort or its next wake-up.
 SELECT_STORED = """
     SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token, steps_hash, woke_at,
-           wake_at, is_urgent, abort_code, abort_message,
+           wake_at, is_urgent, abort_code, abort_message, business_key, turn,
+           CASE WHEN queued_as IS NOT NULL THEN (
+               SELECT saga_id || ', which is ' || status FROM dockyard.sagas AS first
+                WHERE turn = sagas.turn AND status <> 'ended' ORDER BY queued_as NULLS FIRST LIMIT 1) END AS blocked_by,
            ARRAY(SELECT (seq, at, entry::text) FROM dockyard.saga_log
                   WHERE saga_id = sagas.saga_id ORDER BY seq) AS records
       FROM dockyard.sagas
@@ -157,7 +163,7 @@ SELECT_RUNNABLE = text(
     SELECT found.* FROM unnest(:kinds, :is_urgent, :limits) AS wanted (kind, urgency, room), LATERAL (
         {SELECT_STORED}
          WHERE status IN ('running', 'compensating', 'waiting') AND saga = kind COLLATE "C" AND is_urgent = urgency
-           AND coalesce(wake_at, '-infinity') <= now()
+           AND queued_as IS NULL AND coalesce(wake_at, '-infinity') <= now()
            AND owner_token <> ALL(:excluded_owners) AND saga_id NOT IN (SELECT unnest(:excluded_ids))
            AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
          ORDER BY coalesce(wake_at, '-infinity') LIMIT room) AS found
@@ -168,6 +174,7 @@ SELECT_RUNNABLE = text(
     *integer_arrays("limits"),
     *bigint_arrays("excluded_owners"),
 )
+PASS_TURNS = text("SELECT dockyard.pass_saga_turns(:turns)").bindparams(*text_arrays("turns"))
 # Deletes one batch of ended sagas, oldest first, with their log entries, their waits and the idempotency records of
 # their local steps. Returns the count and the last id.
 PURGE_ENDED_SAGAS = text(
@@ -208,6 +215,8 @@ def saga_columns(instances: Sequence[SagaInstance]) -> dict[str, list[Any]]:
         "started_at": [instance.started_at for instance in instances],
         "sensitive": [",".join(instance.sensitive) for instance in instances],
         "steps_hashes": [instance.steps_hash for instance in instances],
+        "business_keys": [instance.business_key for instance in instances],
+        "turns": [instance.turn for instance in instances],
     }
 
 
@@ -222,12 +231,15 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
     if len(inserted) < len(instances):
         compared = {name: columns[name] for name in ("saga_ids", "sagas", "inputs")}
         if reused := (await connection.execute(SELECT_REUSED_ID, compared)).one_or_none():
-            raise ConflictError(
-                f"{reused.saga_id} is the id of a different run, of saga {reused.saga}; add another suffix to the id",
-                code="saga-id-reused",
-            )
+            raise id_reused_error(reused.saga_id, reused.saga)
     first_by_id = {instance.saga_id: instance for instance in reversed(instances)}
     return [first_by_id[saga_id] for saga_id in inserted]
+
+
+def id_reused_error(saga_id: str, saga: str) -> ConflictError:
+    """Return the error for a start whose id belongs to another saga, or to one with another input."""
+    message = f"{saga_id} is the id of a different run, of saga {saga}; add another suffix to the id"
+    return ConflictError(message, code="saga-id-reused")
 
 
 async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
@@ -302,6 +314,10 @@ class PostgresSagaLog:
             rows = await connection.execute(SELECT_RUNNABLE, params)
         return {row.saga_id: self._decode_saga(row) for row in rows}
 
+    async def pass_turns(self, turns: Collection[str] | None) -> None:
+        """Make the next saga of each free turn runnable."""
+        await self._database.execute_write(PASS_TURNS, {"turns": None if turns is None else list(turns)})
+
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         """Load sagas with their whole logs, omitting those that do not exist or cannot be decoded."""
         async with self._database.read() as connection:
@@ -316,7 +332,9 @@ class PostgresSagaLog:
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in row.records]
             abort = CancelRequested(row.abort_message, row.abort_code) if row.abort_code else None
-            return StoredSaga(_decode_instance(row), row.status, decoded, abort, row.wake_at, row.is_urgent)
+            return StoredSaga(
+                _decode_instance(row), row.status, decoded, abort, row.wake_at, row.is_urgent, row.blocked_by
+            )
         except msgspec.MsgspecError:  # A newer release may have written an entry type that this one does not know.
             if (row.saga, row.version) not in self._unreadable:
                 self._unreadable.add((row.saga, row.version))
@@ -335,6 +353,8 @@ def _decode_instance(row: Any) -> SagaInstance:
         owner_token=row.owner_token,
         steps_hash=row.steps_hash,
         woke_at=row.woke_at,
+        business_key=row.business_key,
+        turn=row.turn,
     )
 
 

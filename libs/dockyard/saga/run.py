@@ -1,6 +1,6 @@
 """What application code sees of a running saga: its input, the typed results of its steps, and its state."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
@@ -23,6 +23,11 @@ def transaction_id_of(saga_id: str) -> str:
     return saga_id.partition("/")[0]
 
 
+def rejection_key(step: str) -> str:
+    """Return the key of a step's rejection among a saga's results. No step has such a name."""
+    return f"{step}.rejection"
+
+
 def decode_stored(codec: Codec[ResultT], stored: Any) -> ResultT:
     """Decode a stored value with its keys sorted.
 
@@ -33,12 +38,12 @@ def decode_stored(codec: Codec[ResultT], stored: Any) -> ResultT:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """The reason why a saga compensates.
+    """The reason why a saga compensates, or why a step was rejected.
 
     Attributes:
-        code: The code of the step's `RejectedError` or of the abort. If a step ran out of attempts, `unavailable` or
-            `in-doubt`. If a step's request function failed, `request-failed`. If a wait or a pending action timed out,
-            `wait-timed-out`.
+        code: The code of the step's `RejectedError` or of the abort. If a step ran out of attempts, `unavailable`,
+            `in-doubt`, or `internal` after an unexpected exception, which the message names. If a step's request
+            function failed, `request-failed`. If a wait or a pending action timed out, `wait-timed-out`.
         message: A description for humans.
     """
 
@@ -89,6 +94,10 @@ class SagaStep(Generic[ResultT]):
         result: ResultT = decode_stored(self._step.result_codec, results[self._step.name_in(mode)])
         return result
 
+    def _read_rejections(self, results: Mapping[str, Any], mode: ExecutionMode) -> dict[str, Failure]:
+        key = rejection_key(self._step.name_in(mode))
+        return {self.name: results[key]} if key in results else {}
+
 
 class StepResults:
     """The typed results of a saga's completed steps."""
@@ -96,6 +105,7 @@ class StepResults:
     def __init__(self, results: Mapping[str, Any], mode: ExecutionMode) -> None:
         self._results = results
         self._mode = mode
+        self._siblings: Collection[str] = ()
 
     def __contains__(self, step: SagaStep[Any]) -> bool:
         """Return whether a step's result is known.
@@ -103,7 +113,7 @@ class StepResults:
         While a saga compensates after a crash, a step may have run although its result is not known.
         """
         try:
-            step._read_result(self._results, self._mode)
+            step._read_result(self._results_for(step), self._mode)
         except KeyError:
             return False
         return True
@@ -111,17 +121,33 @@ class StepResults:
     def __getitem__(self, step: SagaStep[ResultT]) -> ResultT:
         """Return a step's result. Raises `LookupError` if the step has not completed, or was skipped."""
         try:
-            return step._read_result(self._results, self._mode)
+            return step._read_result(self._results_for(step), self._mode)
         except KeyError:
-            reasons = "it runs later or in parallel, failed, or was skipped"
+            reasons = "it runs later, was rejected or skipped, or is not in this saga's version"
             raise LookupError(f"step {step.name} has no result: {reasons}; `get` returns None instead") from None
 
     def get(self, step: SagaStep[ResultT]) -> ResultT | None:
         """Return a step's result, or None if it has none, for example because its condition was false."""
         try:
-            return step._read_result(self._results, self._mode)
+            return step._read_result(self._results_for(step), self._mode)
         except KeyError:
             return None
+
+    def rejection(self, step: SagaStep[Any]) -> Failure | None:
+        """Return why a step with `continue_if_rejected=True` was rejected, or None. For items, the first reason."""
+        return next(iter(self.rejections(step).values()), None)
+
+    def rejections(self, step: SagaStep[Any]) -> dict[str, Failure]:
+        """Return the rejected items of a `for_each` step with `continue_if_rejected=True`, by key."""
+        return step._read_rejections(self._results_for(step), self._mode)
+
+    def _results_for(self, step: SagaStep[Any]) -> Mapping[str, Any]:
+        if step._step.name_in(self._mode) in self._siblings:
+            raise LookupError(
+                f"step {step.name} runs in parallel with the step that reads its result, so it may have none yet:"
+                " declare the reading step after the `parallel` block"
+            )
+        return self._results
 
 
 class SagaRun(StepResults, Generic[InputT]):

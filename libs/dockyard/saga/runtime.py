@@ -4,9 +4,8 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from opentelemetry.context import get_current
@@ -34,6 +33,7 @@ from dockyard.saga.direct_start import DirectStarter
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import IdempotentStepRunner, LocalStepRunner
 from dockyard.saga.log import (
+    BUSINESS_KEY_LENGTH_MAX,
     ENDED,
     PARKED,
     RUNNING,
@@ -64,7 +64,7 @@ SAGA_BACKLOG = text(
     """
     SELECT 'sagas', coalesce(extract(epoch FROM now() - min(updated_at)), 0)::float8, count(*),
            (SELECT count(*) FROM dockyard.sagas WHERE status = 'parked')
-      FROM dockyard.sagas WHERE status IN ('running', 'compensating')
+      FROM dockyard.sagas WHERE status IN ('running', 'compensating') AND queued_as IS NULL
     """
 )
 # Waiting is not lag. Only a wake-up that is overdue is.
@@ -84,7 +84,7 @@ STALLED_SAGA_BACKLOG = text(
             SELECT CASE status WHEN 'waiting' THEN wake_at ELSE coalesce(woke_at, started_at) END AS since
               FROM dockyard.sagas
              WHERE status IN ('running', 'compensating', 'waiting') AND saga = kind COLLATE "C"
-               AND is_urgent = ANY('{true, false}') AND coalesce(wake_at, '-infinity') <= now()
+               AND queued_as IS NULL AND is_urgent = ANY('{true, false}') AND coalesce(wake_at, '-infinity') <= now()
                AND concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys)
              ORDER BY since OFFSET 50) AS slow ON true
      GROUP BY kind
@@ -150,6 +150,29 @@ class _Change:
     status: SagaStatus | None = None
 
 
+class NewSaga(NamedTuple):
+    """A saga to start, with checked arguments."""
+
+    saga: CompiledSaga
+    saga_id: str
+    input: Any
+    stored_input: Any
+    business_key: str
+
+    @classmethod
+    def of(cls, saga: CompiledSaga, saga_id: str, saga_input: Any, business_key: str) -> "NewSaga":
+        """Check the input and the key. Raises as `Coordinator.start` does."""
+        stored_input = saga.plan.input_codec.to_json(saga_input)
+        _check_storable(stored_input, f"the input of saga {saga.plan.name}")
+        if not isinstance(business_key, str):
+            raise TypeError(f"business_key must be a string, not {type(business_key).__name__}")
+        if len(business_key) > BUSINESS_KEY_LENGTH_MAX or not business_key.isprintable():
+            raise InvalidRequestError(f"business_key must have at most {BUSINESS_KEY_LENGTH_MAX} printable characters")
+        if saga.declaration.one_per_key and not business_key:
+            raise ValueError(f"saga {saga.plan.name} has `one_per_key=True`: pass a `business_key`")
+        return cls(saga, saga_id, saga_input, stored_input, business_key)
+
+
 class CoordinatorRuntime:
     """The components that run a service's sagas, from its startup to its shutdown."""
 
@@ -175,7 +198,7 @@ class CoordinatorRuntime:
         own_participants: dict[str, SagaParticipant] = {
             LOCAL: local_steps,
             EXTERNAL: IdempotentStepRunner(settings),
-            WAIT: waits.WaitRunner(context.database),
+            WAIT: waits.WaitRunner(context.database, lambda: context.time_offset),
             FINDER: StepFinder(context.database, self.load),
         }
         self.scheduler: SagaScheduler = SagaScheduler(
@@ -215,6 +238,7 @@ class CoordinatorRuntime:
         context.add_task(self._resume_periodically)
         context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
         context.on_drain(self.scheduler.drain)
+        context.time_hooks.append(self.scheduler.poll_soon)
         for participant in self.participants.values():
             context.on_drain(participant.transport.drain)
 
@@ -254,18 +278,16 @@ class CoordinatorRuntime:
             return action.timeout_seconds
         return self.context.get(ParticipantRuntime).find_timeout(action.name)
 
-    def start(self, tx: Transaction, saga: CompiledSaga, saga_id: str, saga_input: Any) -> None:
+    def start(self, tx: Transaction, new: NewSaga) -> None:
         """Store a new saga when `tx` is flushed, and offer it to this replica after the commit."""
-        tx.unit.defer(self._insert, self._new_instance(saga, saga_id, saga_input, tx.traceparent, tx.now))
+        tx.unit.defer(self._insert, self._new_instance(new, tx.traceparent))
 
-    async def run(
-        self, saga: CompiledSaga, saga_id: str, saga_input: Any, key: str | None, fingerprint: object, seconds: float
-    ) -> SagaStatus:
+    async def run(self, new: NewSaga, key: str | None, fingerprint: object, seconds: float) -> SagaStatus:
         """Store a new saga unless its key has started one, and wait for it. See `Coordinator.run`."""
-        instance = self._new_instance(saga, saga_id, saga_input, current_traceparent(), self.context.clock.now())
-        content = saga_input if fingerprint is None else fingerprint
-        started_id = await self._starter.start(saga, instance, key, content)
-        if started_id == saga_id:
+        instance = self._new_instance(new, current_traceparent())
+        content = new.input if fingerprint is None else fingerprint
+        started_id = await self._starter.start(new.saga, instance, key, content)
+        if started_id == new.saga_id:
             self._run_new([instance], None)
             if seconds <= 0:
                 return self._to_status(instance, SagaState())
@@ -274,23 +296,21 @@ class CoordinatorRuntime:
         except UnavailableError as error:  # That class would tell the caller that no saga has started.
             raise InDoubtError(f"{started_id} has started, but {error.message}", code=error.code) from error
 
-    def _new_instance(
-        self, saga: CompiledSaga, saga_id: str, saga_input: Any, traceparent: str, now: datetime
-    ) -> SagaInstance:
+    def _new_instance(self, new: NewSaga, traceparent: str) -> SagaInstance:
         self.isolation.check()
-        plan, codec = saga.plan, saga.declaration.input_codec
-        stored_input = codec.to_json(saga_input)
-        _check_storable(stored_input, f"the input of saga {plan.name}")
+        plan, declaration = new.saga.plan, new.saga.declaration
         return SagaInstance(
-            saga_id,
+            new.saga_id,
             plan.name,
             plan.version,
-            stored_input,
+            new.stored_input,
             traceparent,
-            now,
+            self.context.clock.now(),
             get_current(),
-            sensitive=(*saga.declaration.sensitive, *marked_keys(codec.type)),
+            sensitive=(*declaration.sensitive, *marked_keys(plan.input_codec.type)),
             steps_hash=self.declared.hashes[plan.name, plan.version],
+            business_key=new.business_key,
+            turn=f"{declaration.name} {new.business_key}" if declaration.one_per_key else None,
         )
 
     async def _insert(self, unit: UnitOfWork, instances: list[SagaInstance]) -> None:
@@ -449,8 +469,7 @@ class CoordinatorRuntime:
         mode = next((saga.mode for saga in self.declared.sagas.values() if saga.plan.name == instance.saga), None)
         if mode is None:
             raise other_steps_error(instance.saga, instance.version)
-        name = state.outcome or describe_state(state)
-        return SagaStatus(instance.saga_id, name, state.failure, state.results, mode, state.pending)
+        return SagaStatus(instance.saga_id, describe_state(state), state.failure, state.results, mode, state.pending)
 
     def _on_stop(self, instance: SagaInstance, state: SagaState) -> None:
         for cohorts in self._cohorts:

@@ -2,7 +2,8 @@
 
 A saga is runnable if it is new, if its wait has ended, if an operator has resumed it, or if its owner has failed. Until
 a replica has room, it is only a row. Each kind of saga (its name) has its own limit, so no kind delays another. An
-urgent saga, which has a hold or must compensate, does not wait for that limit.
+urgent saga, which has a hold or must compensate, does not wait for that limit. A saga that takes turns by its business
+key is runnable once it has got its turn.
 
 The query only finds candidates. The claim is the driver's first log entry, and if two replicas write one, the log
 accepts the first. See docs/coordination.md and docs/replicas.md.
@@ -33,6 +34,8 @@ POLL_INTERVAL_SECONDS = 0.5
 # A replica leaves a saga alone for this long after it has failed to drive it, or to decode it.
 RETRY_SECONDS, UNDECODABLE_SECONDS = 2.0, 10.0
 REJOIN_DELAY_SECONDS = 1.0
+# A replica passes a key's turn on when it starts or ends a saga. This interval covers a crash just then.
+ALL_TURNS_INTERVAL_SECONDS = 5.0
 
 log = get_logger(__name__)
 
@@ -89,6 +92,8 @@ class SagaScheduler:
         self._backlogged: set[str] = set()
         self._skipped_until: dict[str, float] = {}
         self._new_owners_until: dict[int, float] = {}
+        self._changed_turns: set[str] = set()
+        self._all_turns_at = 0.0
         self._should_poll = asyncio.Event()
 
     async def run(self) -> None:
@@ -109,7 +114,9 @@ class SagaScheduler:
     def offer(self, instances: Sequence[SagaInstance]) -> None:
         """Run sagas that this process has just stored, without the query, unless they must wait for their turn."""
         for instance in instances:
-            if instance.saga in self._backlogged or not self._room(instance.saga).ordinary:
+            if instance.turn:
+                self._pass_turn_soon(instance.turn)
+            elif instance.saga in self._backlogged or not self._room(instance.saga).ordinary:
                 self._backlogged.add(instance.saga)
                 self._poll_if_room(instance.saga)
             else:
@@ -161,6 +168,7 @@ class SagaScheduler:
 
     async def _poll(self) -> None:
         """Start as many runnable sagas as there is room for, the longest due first."""
+        await self._pass_turns()
         now = self._clock.monotonic()
         self._skipped_until = {saga_id: until for saga_id, until in self._skipped_until.items() if until > now}
         rooms = {kind: self._room(kind) for kind in self._limits}
@@ -173,6 +181,18 @@ class SagaScheduler:
                 self.poll_soon()  # It may have hidden others.
             elif not self._is_alive(stored.instance.owner_token):
                 self._start(stored)
+
+    def _pass_turn_soon(self, turn: str) -> None:
+        self._changed_turns.add(turn)
+        self.poll_soon()
+
+    async def _pass_turns(self) -> None:
+        turns, self._changed_turns = self._changed_turns, set()
+        if (now := self._clock.monotonic()) >= self._all_turns_at:
+            self._all_turns_at = now + ALL_TURNS_INTERVAL_SECONDS
+            await self._log.pass_turns(None)
+        elif turns:
+            await self._log.pass_turns(turns)
 
     def _room(self, kind: str) -> Room:
         count = self._counts[kind]
@@ -227,6 +247,8 @@ class SagaScheduler:
             self._counts[instance.saga] -= 1
             metrics.SAGAS_RUNNING.set(len(self._drivers))
             self._poll_if_room(instance.saga)
+            if instance.turn:
+                self._pass_turn_soon(instance.turn)
 
 
 def _key(instance: SagaInstance) -> tuple[str, int]:

@@ -15,7 +15,7 @@ from typing import Any
 from dockyard.payloads import to_safe_text
 from dockyard.saga.definition import Condition, Items, RemoteActivity, SagaPlan, Step, StepKind
 from dockyard.saga.log_entries import AnyLogEntry, ConditionDecided, ItemsDecided, SelectionEntry
-from dockyard.saga.run import SagaRun, decode_stored
+from dockyard.saga.run import Failure, SagaRun, decode_stored, rejection_key
 
 READABLE_ITEM = re.compile(r"[A-Za-z0-9_-]{1,40}")
 # What a participant accepts.
@@ -137,5 +137,13 @@ def _undo_step(step: Step, entry: ItemsDecided, index: int) -> Step:
 
 
 def read_items(step: Step, name: str, results: Any) -> dict[str, Any]:
-    """Return the typed results of a `for_each` step by key. Raises `KeyError` unless all items have one."""
-    return {key: decode_stored(step.result_codec, results[item_key(name, key)]) for key in results[name]}
+    """Return the typed results of a `for_each` step by key. Raises `KeyError` if an item is unfinished."""
+    rejected = read_rejected_items(name, results)
+    keys = (key for key in results[name] if key not in rejected)
+    return {key: decode_stored(step.result_codec, results[item_key(name, key)]) for key in keys}
+
+
+def read_rejected_items(name: str, results: Any) -> dict[str, Failure]:
+    """Return the rejections after which a `for_each` step has continued, by key."""
+    found = {key: results.get(rejection_key(item_key(name, key))) for key in results.get(name, ())}
+    return {key: rejection for key, rejection in found.items() if rejection}

@@ -24,7 +24,7 @@ saga does not compensate while the pivot's outcome is unknown.
 
 A rejection says only that one attempt had no effect. If an earlier attempt may have had one, the rejected step is
 compensated too. A step without a compensation, such as the pivot, is retried instead, unless the participant has stored
-the rejection: a stored rejection is the result of every attempt.
+the rejection: a stored rejection is the result of every attempt. Only such a rejection can let the saga continue.
 
 An attempt that finds the participant unreachable never counts as a failure, so an outage does not use up the retries
 that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
@@ -51,6 +51,7 @@ from dockyard.core.execution_mode import ExecutionMode
 from dockyard.jobs.retry_rule import FailedAttempt, FailureCause, Patience, RetryPolicy, decide_retry
 from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
+    INTERNAL,
     REQUEST_FAILED,
     WAIT_TIMED_OUT,
     AnyLogEntry,
@@ -78,7 +79,7 @@ from dockyard.saga.log_entries import (
     UndoFailed,
     WokeUp,
 )
-from dockyard.saga.run import Failure, PendingStep
+from dockyard.saga.run import Failure, PendingStep, rejection_key
 
 COMPLETED = "completed"
 COMPENSATED = "compensated"
@@ -172,6 +173,7 @@ class SagaStepState(msgspec.Struct, frozen=True):
     Attributes:
         done: The action succeeded, or an operator skipped it.
         rejected: The participant rejected the action, and no attempt has taken effect.
+        continued: The action was rejected, and the saga continues with that as its result. The step is then `done`.
         rejected_in_doubt: The participant rejected an attempt without storing the rejection, and an earlier attempt may
             have taken effect. This counts as one of the `failures`.
         undone: The compensation succeeded, or an operator skipped it.
@@ -191,6 +193,7 @@ class SagaStepState(msgspec.Struct, frozen=True):
 
     done: bool = False
     rejected: bool = False
+    continued: bool = False
     rejected_in_doubt: bool = False
     undone: bool = False
     in_doubt: bool = False
@@ -215,6 +218,7 @@ class SagaState(msgspec.Struct, frozen=True):
         phase: The phase of the state machine.
         steps: The state of each step that has a log entry, by name.
         results: The result of each completed action, by step name. For a `for_each` step, the keys of its items.
+            A rejection after which the saga continues is under `rejection_key`.
         log_may_lag: True after a takeover: the previous owner may have sent commands that the log does not show.
         undo: The decision to compensate, if there is one.
         cancel: The request to cancel, if there is one.
@@ -302,6 +306,9 @@ def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
         case StepDone(step=step, result=result):
             steps = {**state.steps, step: _next_step_state(state, entry)}
             return replace(state, steps=steps, results={**state.results, step: result})
+        case StepRejected(step=step, code=code, message=message, continues=True):
+            steps = {**state.steps, step: SagaStepState(done=True, continued=True, code=code, message=message)}
+            return replace(state, steps=steps, results={**state.results, rejection_key(step): Failure(code, message)})
         case StepPending() | StepRejected() | StepFailed() | UndoDone() | UndoFailed():
             return _apply_attempt(state, entry)
         case ItemsDecided(step=step, keys=keys):
@@ -413,7 +420,7 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             in_doubt = before.in_doubt or kind not in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
             failed = replace(before, in_doubt=in_doubt, message=message)
             if kind is FaultKind.IN_DOUBT:
-                return replace(failed, failures=before.failures + 1, code=str(FaultKind.IN_DOUBT))
+                return replace(failed, failures=before.failures + 1, code=INTERNAL if entry.is_bug else str(kind))
             gives_up = bool(entry.wait_seconds) and not _is_uncounted_attempt(state.phase, entry)
             attempts = before.unreachable_attempts + 1
             return replace(failed, unreachable_attempts=attempts, timed_out=gives_up, code=str(FaultKind.UNAVAILABLE))
@@ -662,7 +669,7 @@ def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:
     step_state = state.step_state(step.name)
     closes_record = step in saga.groups()[0] and not step_state.rejected
     may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or closes_record
-    return step.compensation is not None and may_be_applied and not step_state.undone
+    return step.compensation is not None and may_be_applied and not (step_state.undone or step_state.continued)
 
 
 def _undo_instruction(step: Step, step_state: SagaStepState) -> UndoStepInstruction:

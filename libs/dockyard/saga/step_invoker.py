@@ -50,6 +50,7 @@ from dockyard.saga.definition import (
 )
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import (
+    INTERNAL,
     REQUEST_FAILED,
     WAIT_TIMED_OUT,
     AnyLogEntry,
@@ -221,7 +222,7 @@ class StepInvoker:
 
     def select(self, instance: SagaInstance, saga: SagaPlan, state: SagaState, name: str) -> AnyLogEntry:
         """Evaluate a step's condition or item list, and return the result or the failure as a log entry."""
-        step, run = saga.step(name), saga.new_run(instance.saga_id, instance.input, state.results)
+        step, run = saga.step(name), saga.new_run(instance.saga_id, instance.input, state.results, step=saga.step(name))
         try:
             with _rejecting_errors("condition or item list", instance.saga_id, name):
                 entry = select(step, run)
@@ -281,7 +282,8 @@ class StepInvoker:
                 return _end_wait(step, step.do, rejection)
             if rejection.code != REQUEST_FAILED:
                 self._classifier.record_response(f"{step.declared_name}.do", self._clock.monotonic())
-            return _to_rejected(step, rejection, is_stored=rejection.is_stored)
+            entry = _to_rejected(step, rejection, is_stored=rejection.is_stored)
+            return replace(entry, continues=step.continues_if_rejected and entry.is_stored)
         except PendingError:
             raise
         except DockyardError as error:
@@ -290,7 +292,13 @@ class StepInvoker:
             message = error.message if had_no_effect else f"{error.code}: {error.message}"
             awaits_rollout = may_wait and error.code == UnknownContractError.default_code
             return StepFailed(
-                step.name, attempt.number, kind, to_safe_text(message), awaits_rollout, requested_wait_seconds(error)
+                step.name,
+                attempt.number,
+                kind,
+                to_safe_text(message),
+                awaits_rollout,
+                requested_wait_seconds(error),
+                is_bug=error.code == INTERNAL,
             )
         return StepDone(step.name, result)
 
@@ -345,7 +353,7 @@ class StepInvoker:
             log.exception(
                 "saga step raised an unexpected error", extra={"saga_id": attempt.saga_id, "step": attempt.step}
             )
-            raise InDoubtError(describe_exception(error), code="internal") from error
+            raise InDoubtError(describe_exception(error), code=INTERNAL) from error
 
     def new_attempt(
         self, instance: SagaInstance, saga: SagaPlan, state: SagaState, step: Step, operation: str, number: int
@@ -356,7 +364,9 @@ class StepInvoker:
         """
         timeout_seconds = self._timeout_seconds(step.activity_for(operation))
         deadline = Deadline.after(timeout_seconds or math.inf, self._clock.monotonic())
-        run = saga.new_run(instance.saga_id, instance.input, state.results, state.failure)
+        run = saga.new_run(
+            instance.saga_id, instance.input, state.results, state.failure, step=None if state.undo else step
+        )
         return ActivityAttempt(instance.saga_id, step.name, operation, number, deadline, run.id, run=run)
 
     def _timeout_seconds(self, activity: Activity) -> float | None:

@@ -36,7 +36,6 @@ from dockyard.saga.log_entries import (
 from dockyard.saga.run import PendingStep, transaction_id_of
 from dockyard.saga.selection import apply_saga_id, apply_selections
 from dockyard.saga.state_machine import (
-    COMPLETED,
     FORCED,
     AttemptEntry,
     DoStepInstruction,
@@ -150,15 +149,17 @@ def summarise(stored: StoredSaga, saga: CompiledSaga | None) -> DistributedTrans
         started_at=instance.started_at,
         since=last_progress_at(stored),
         version=instance.version,
+        business_key=instance.business_key,
         failure=_describe_failure(state),
         wake_at=stored.wake_at if stored.status == WAITING else None,
     )
     if target is None:
         return summary
+    blocks = f"; it blocks the later sagas with the key {instance.business_key}" if instance.turn else ""
     plan, awaited = target.saga.plan, {wait.step for wait in list_waits(stored, state)}
     return replace(
         summary,
-        reason=state.parked or summary.reason,
+        reason=(state.parked + blocks if state.parked else "") or summary.reason,
         skippable=target.skippable,
         step=current_step(plan, state),
         signals={step.name: describe_type(step.result_codec) for step in plan.signal_steps if step.name in awaited},
@@ -191,11 +192,9 @@ def _describe_undeclared_wait(stored: StoredSaga) -> str:
 
 
 def describe_state(state: SagaState) -> str:
-    """Return a saga's status as one word: running, waiting, compensating, parked, completed, rejected or closed."""
-    if state.outcome == FORCED and state.undo is None:
-        return "closed"
+    """Return a saga's status as one word: running, waiting, compensating, parked, completed, compensated or forced."""
     if state.outcome is not None:
-        return COMPLETED if state.outcome == COMPLETED else "rejected"
+        return state.outcome
     if state.parked is not None:
         return "parked"
     if state.is_waiting:
@@ -205,6 +204,8 @@ def describe_state(state: SagaState) -> str:
 
 def describe_wait_since(saga: SagaPlan, stored: StoredSaga, state: SagaState) -> str:
     """Describe what a saga is waiting for and since when, or return an empty string if it has ended."""
+    if stored.blocked_by:
+        return f"its turn: the key {stored.instance.business_key} belongs to {stored.blocked_by}"
     if not stored.records:
         return f"its turn: a replica runs at most {saga.concurrency_max} sagas of this kind at once"
     waits = list_waits(stored, state)
@@ -295,6 +296,8 @@ def _timeline_of_sagas(sagas: Sequence[tuple[StoredSaga, SagaPlan | None]], own:
     (oldest, _), (newest, plan) = sagas[0], sagas[-1]
     instance, state = newest.instance, fold(newest.entries)
     waits_for = _describe_wait(plan, state, list_waits(newest, state)) if plan else _describe_undeclared_wait(newest)
+    if plan and not newest.records:
+        waits_for = describe_wait_since(plan, newest, state)
     return Timeline(
         transaction_id=transaction_id_of(instance.saga_id),
         trace_id=own.trace_id if own else parse_trace_id(oldest.instance.traceparent),
@@ -374,7 +377,8 @@ def _last_error(target: SagaTarget, step: Step) -> str:
     if progress.undone:
         # The step's own message may be that of a compensation attempt, which no longer matters.
         return undo.message if undo and (undo.step, undo.code) == (step.name, progress.code) else ""
-    return progress.message if not progress.done or progress.undo_failures or progress.unreachable else ""
+    has_succeeded = progress.done and not (progress.continued or progress.undo_failures or progress.unreachable)
+    return "" if has_succeeded else progress.message
 
 
 def _action_status(target: SagaTarget, step: Step) -> StepStatus:
@@ -382,7 +386,7 @@ def _action_status(target: SagaTarget, step: Step) -> StepStatus:
     if (step.name, Operation.DO) in target.skipped:
         return "skipped"
     if progress.done or progress.rejected:
-        return "done" if progress.done else "rejected"
+        return "done" if progress.done and not progress.continued else "rejected"
     if target.next_attempts.get(step.name) is DoStepInstruction:
         return "running"
     if progress.code:

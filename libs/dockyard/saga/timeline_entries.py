@@ -277,7 +277,7 @@ class _LogDescriber:
             case ForceClosed(operator=operator, justification=justification):
                 return f"closed by {operator}", "", 0, justification
             case Ended(outcome=outcome):
-                return f"{self._name} ended: {'rejected' if outcome == 'compensated' else outcome}", "", 0, ""
+                return f"{self._name} ended: {outcome}", "", 0, ""
 
     def _describe_undo(self, step: str) -> str:
         had_effect, undone = self._effects.get(step), f"{step} {self._undo_words(step).participle}"

@@ -21,7 +21,6 @@ from dockyard.execution.barrier import Operation
 from dockyard.saga import log_entries
 from dockyard.saga.definition import Step
 from dockyard.saga.log import PARKED, WAITING, LogRecord, SagaInstance
-from dockyard.saga.state_machine import COMPENSATED
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import (
     add_error_event,
@@ -87,8 +86,11 @@ class SagaSpanRecorder:
     ) -> Span:
         """Start the tracing span of a turn, with an id that another process can recompute after a takeover."""
         stops = sum(isinstance(record.entry, log_entries.Parked | log_entries.Suspended) for record in records)
+        attributes = {names.SAGA_ID: self._instance.saga_id}
+        if self._instance.business_key:
+            attributes[names.SAGA_BUSINESS_KEY] = self._instance.business_key
         with span_id_from(f"{self._instance.saga_id} {owner_token} {stops}"):
-            return start_child_span(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=start_time)
+            return start_child_span(name, attributes=attributes, start_time=start_time)
 
     @contextmanager
     def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
@@ -142,8 +144,7 @@ class SagaSpanRecorder:
                     mark_failed(span, PARKED, entry.reason)
             case log_entries.Ended():
                 self._has_stopped = True
-                outcome = "rejected" if entry.outcome == COMPENSATED else entry.outcome
-                self._saga_span.set_attribute(names.SAGA_OUTCOME, outcome)
+                self._saga_span.set_attribute(names.SAGA_OUTCOME, entry.outcome)
 
     def _end_step_spans(self) -> None:
         while self._step_spans:

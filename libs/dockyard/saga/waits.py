@@ -86,9 +86,10 @@ class SignalOutcome(StrEnum):
 
 
 class WaitRunner:
-    """The participant for waits and sleeps."""
+    """The participant for waits and sleeps. `time_offset` returns `ServiceContext.time_offset`."""
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, time_offset: Callable[[], timedelta] = timedelta) -> None:
+        self._time_offset = time_offset
         self._database = database
 
     async def execute(self, activity: WaitActivity, attempt: ActivityAttempt) -> Any:
@@ -97,7 +98,7 @@ class WaitRunner:
         params = {
             "saga_id": attempt.saga_id,
             "step": attempt.step,
-            "until": timeout if isinstance(timeout, datetime) else None,
+            "until": timeout - self._time_offset() if isinstance(timeout, datetime) else None,
             "seconds": timeout.total_seconds() if isinstance(timeout, timedelta) else 0.0,
         }
         async with self._database.transaction() as connection:

@@ -4,17 +4,16 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Annotated, Any, Literal
+from typing import Any
 
-from fastapi import APIRouter, FastAPI, Query
+from fastapi import APIRouter, FastAPI
 
 from dockyard.auth.declarations import has_only_own_authentication, require_access_rules
 from dockyard.auth.grpc_guards import ServicerContext, authorise_client, authorise_service
 from dockyard.auth.grpc_rules import AccessRule, find_anonymous_streams, find_undeclared_methods, read_rules
-from dockyard.auth.routes import OPERATORS
 from dockyard.auth.tokens import TokenVerifier, open_verifier, require_issuer
 from dockyard.core.context import ServiceContext
-from dockyard.errors import InvalidRequestError, NotFoundError, RejectedError, StartupError
+from dockyard.errors import StartupError
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Authoriser, ServerWithHealth, create_server
 from dockyard.grpc.standard_services import HEALTH_WATCH, REFLECTION_METHODS
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
@@ -23,16 +22,13 @@ from dockyard.participant.commands import is_request_recorded
 from dockyard.resilience.admission_http import count_by_default
 from dockyard.resilience.default_rate_limit import DefaultRateLimit
 from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
-from dockyard.runtime import failpoints
 from dockyard.runtime.caller import Caller
 from dockyard.runtime.memory_budget import MIB
 from dockyard.runtime.settings import ServiceSettings
 from dockyard.runtime.sockets import GrpcServerConnectionOptions
+from dockyard.service.fault_routes import create_fault_router
 from dockyard.service.serve import ServiceComponents
 
-ARMED_SECONDS_MAX = 600.0
-# A rejection says that an attempt had no effect, which is true only before the call is sent.
-REJECTING_PREFIX = "saga.before-call:"
 # A client can fill an open stream with frames that no memory budget covers, so every stream needs a credential.
 STANDARD_STREAM_RULES = dict.fromkeys(
     (HEALTH_WATCH, *REFLECTION_METHODS), AccessRule(user_scopes=(), callers=True, peers=True)
@@ -100,13 +96,7 @@ class ServiceApis:
     def create_components(self, context: ServiceContext) -> ServiceComponents:
         """Return the servers and tasks of a service that listens on its ports."""
         if context.settings.auth_development_key:
-            self.admin_app.add_api_route(
-                failpoints.FAILPOINT_PATH,
-                put_failpoint,
-                methods=["PUT"],
-                dependencies=OPERATORS,
-                include_in_schema=False,
-            )
+            self.admin_app.include_router(create_fault_router(context))
         # This lifespan runs after the application's own, which may add routes.
         self.app.include_router(APIRouter(lifespan=_check_routes_again))
         init_request_metrics(self.app)
@@ -218,24 +208,3 @@ class GrpcApis:
             memory_bytes=settings.request_memory_mib * MIB,
         )
         return create_server([item.name for item in served], register_all, authorise_call, options, request_bytes_max)
-
-
-async def put_failpoint(
-    names: str = "",
-    effect: Literal["kill", "reject"] = "kill",
-    seconds: Annotated[float, Query(gt=0, le=ARMED_SECONDS_MAX)] = ARMED_SECONDS_MAX,
-) -> None:
-    """Arm the comma-separated failpoints for `seconds`, or disarm the process if there are none.
-
-    The last failpoint kills the process, or rejects one call of a saga.
-    """
-    declared = failpoints.declared_names()
-    if unknown := [name for name in names.split(",") if name and name not in declared]:
-        raise NotFoundError(f"there is no failpoint named {unknown[0]}: choose from {', '.join(declared)}")
-    if effect == "reject" and not names.rpartition(",")[2].startswith(REJECTING_PREFIX):
-        raise InvalidRequestError(f"only a failpoint whose name starts with {REJECTING_PREFIX} can reject a call")
-    failpoints.arm(names, _reject_call if effect == "reject" else failpoints.kill_process, seconds)
-
-
-def _reject_call() -> None:
-    raise RejectedError("a failpoint simulated this rejection")

@@ -81,6 +81,7 @@ from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service import embedding
 from dockyard.service.apis import DeclaredServicer, ServiceApis
+from dockyard.service.fault_routes import load_time_offset
 from dockyard.service.serve import (
     ServiceComponents,
     ServiceDefinition,
@@ -953,6 +954,7 @@ class Service(Generic[S]):
             async with open_context(self.name, settings, clock, safeguards) as self._context:
                 self.check_personal_data()
                 await self._check_schema()
+                await load_time_offset(self.context)
                 for resource in self._resources:
                     await resource.open(self.context)
                 await self._apis.protect(self.context, is_embedded=self._is_embedded)

@@ -18,6 +18,7 @@ EVENT_SUBJECT = "cloudevents.event_subject"
 
 # Dockyard's own span attributes.
 SAGA_ID = "dockyard.saga.id"
+SAGA_BUSINESS_KEY = "dockyard.saga.business_key"
 SAGA_STEP = "dockyard.saga.step"
 SAGA_OUTCOME = "dockyard.saga.outcome"
 TRANSACTION_ID = "dockyard.transaction.id"

@@ -24,19 +24,17 @@ def test_booking(system: RunningSystem) -> None:
 
 Requests carry the token of a user without scopes. Pass `user="ada"` or `scopes=["staff"]` to `http` to change that, or
 `user=None` to send no token. The report of a failed test includes what the services logged during it.
-`system.advance` lets time pass for timers and timeouts.
+`system.advance` lets time pass for `tx.now`, timers, schedules and timeouts.
 
 **The participant contract.** Subclass `ParticipantContract` for each action. It tests duplicates, compensations that
 arrive first, and crashes before and after each commit.
 
-**The crash sweep.** `crash_points` lists the places where a crash could harm a saga, and `RunningSystem.crash_at` kills
-a service at one of them, lets the system recover, and runs the audit:
+**The crash sweep.** `RunningSystem.crash_everywhere` records the points at which a crash could harm a scenario. It then
+repeats the scenario with a kill at each, lets the system recover, and runs the audit:
 
 ```python
-@pytest.mark.parametrize(("service", "point"), crash_points(booking, coordinator="trips"))
-def test_crash(system: RunningSystem, service: str, point: str) -> None:
-    with system.crash_at(service, point):
-        system.http("trips").post("/trips", json=request).raise_for_status()
+def test_booking_survives_every_crash(system: RunningSystem) -> None:
+    system.crash_everywhere(book_a_trip)
 ```
 
 The audit is only as strict as the system's invariants. See `dockyard.audit`. To test one service without a separate

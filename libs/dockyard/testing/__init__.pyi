@@ -1,4 +1,3 @@
-from .crash_sweep import crash_points as crash_points
 from .participant_contract import ParticipantContract as ParticipantContract
 from .running_system import RunningSystem as RunningSystem
 from .simulation import SimulatedSaga as SimulatedSaga

@@ -1,94 +1,112 @@
-"""The list of the points at which a crash could leave a saga half done."""
+"""The crash sweep: record the failpoints that a scenario passes, and repeat it with a kill at each of them."""
 
-from collections.abc import Collection, Iterable, Iterator
-from typing import Any
+import inspect
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
-from dockyard.core.context import commit_failpoints
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.execution.barrier import Operation
-from dockyard.participant.external.executor import call_failpoints
-from dockyard.participant.two_phase import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
-from dockyard.saga.builder import Saga, compile_saga
-from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import RemoteActivity, Step, StepKind, WaitActivity
-from dockyard.saga.writer import WAIT_WRITES, selection_writes
+import pytest
+
+from dockyard.execution.signatures import name_of
+
+if TYPE_CHECKING:
+    from dockyard.testing.running_system import RunningSystem
+
+Scenario = Callable[["RunningSystem"], object] | Callable[[], object]
+
+LOG_WRITE, ANY_LOG_WRITE = "-write:", "-write:entries"
+SAGA_CALLS = ("saga.before-call:", "saga.after-call:")
+TIMELINE_ENTRIES_MAX = 60
 
 
-def crash_points(
-    saga: Saga[Any],
-    *,
-    coordinator: str,
-    compensating: bool = False,
-    skipped: Collection[str] = (),
-    suspends: bool | None = None,
-) -> list[tuple[str, str]]:
-    """List the crash points that one run of a saga passes, as `(service, point)` pairs for `RunningSystem.crash_at`.
+class CrashPoint(NamedTuple):
+    """The `number`th time, from 1, that a service passes a failpoint during a scenario."""
 
-    The points lie before and after the commit that starts the saga, each step, each durable write to the saga log, and
-    each participant's first commit, and the call and both commits of each external step. `ParticipantContract` covers
-    the participants' later commits. If a run passes a point twice, as the items of a `for_each` step do, the service is
-    killed the first time.
+    service: str
+    name: str
+    number: int
 
-    Args:
-        saga: A saga, or its `as_tcc()` or `as_two_phase()` variant. All its steps must be declared.
-        coordinator: The name of the service that runs the saga.
-        compensating: List the points of the way back instead: the wake-up, the decision to compensate, each
-            compensation, and the end. The test must make the saga fail after all steps that are not `skipped`.
-        skipped: The names of the steps that the run does not send: their condition is false, they have no items, or the
-            saga fails before them.
-        suspends: Whether the saga is suspended. Defaults to True if it has a wait or a sleep that is not skipped. Pass
-            False if the signal comes early, and True if an action is pending.
+    def __str__(self) -> str:
+        return f"{self.service} {self.name} {self.number}"
 
-    Raises:
-        ValueError: If the saga has no step with one of the names in `skipped`.
+    @classmethod
+    def parse(cls, text: str) -> "CrashPoint":
+        """Convert the result of `str`. Raises `ValueError`."""
+        match text.split():
+            case [service, name, number] if number.isdecimal() and int(number):
+                return cls(service, name, int(number))
+        raise ValueError(f'a crash point has the form "SERVICE FAILPOINT NUMBER", as a failure prints it, not {text!r}')
+
+
+def list_points(service: str, passed: Sequence[str]) -> Iterator[CrashPoint]:
+    """Yield the failpoints that a service has passed, without those at which a crash would leave the same state.
+
+    One write of the saga log has several names, and nothing happens between it and the call before or after it.
     """
-    compiled = compile_saga(saga, coordinator)
-    steps = _without_skipped(compiled, skipped)
-    if compensating:
-        steps = [step for step in steps if step.kind is StepKind.COMPENSATABLE]
-    if suspends is None:
-        suspends = any(isinstance(step.do, WaitActivity) for step in steps)
-    if compensating:
-        activities = [f"call:{step.name}.undo" for step in reversed(steps) if step.compensation]
-        events = [*(["write:WokeUp"] if suspends else []), "write:UndoDecided", *activities, "write:Ended"]
-        points = [*_around(*events), *_external_points(coordinator, steps, Operation.UNDO)]
-        return [(coordinator, point) for point in points]
-    # The first step of every plan does nothing.
-    activities = [f"call:{step.name}.do" for step in steps[1:]]
-    writes = [*selection_writes(compiled.plan), *(WAIT_WRITES if suspends else ()), "PivotDecided", "Ended"]
-    points = [*commit_failpoints(coordinator), *_around(*activities, *(f"write:{write}" for write in writes))]
-    points += _external_points(coordinator, steps, Operation.DO)
-    return list(dict.fromkeys([*((coordinator, point) for point in points), *_participant_points(steps)]))
+    names = [name for name in passed if LOG_WRITE not in name or name.endswith(ANY_LOG_WRITE)]
+    counts: Counter[str] = Counter()
+    for previous, name, following in zip(["", *names], names, [*names[1:], ""], strict=False):
+        counts[name] += 1
+        neighbour = previous if name.startswith("saga.before") else following
+        if not (name.endswith(ANY_LOG_WRITE) and neighbour.startswith(SAGA_CALLS)):
+            yield CrashPoint(service, name, counts[name])
 
 
-def _without_skipped(saga: CompiledSaga, skipped: Collection[str]) -> list[Step]:
-    declared = saga.declaration.steps
-    if unknown := [name for name in skipped if name not in declared]:
-        raise ValueError(f"saga {saga.plan.name} has no step {unknown[0]}: choose from {', '.join(declared)}")
-    names = {declared[name].name_in(saga.mode) for name in skipped}
-    return [step for step in saga.plan.steps if names.isdisjoint({step.name, step.first_phase})]
+def sweep(system: "RunningSystem", scenario: Scenario, sample: int | None, only: str, *, strict: bool) -> list[str]:
+    """Do what `RunningSystem.crash_everywhere` describes. `strict` is false if the audit may have warnings."""
+    __tracebackhide__ = True
+    if sample is not None and sample < 1:
+        raise ValueError(f"sample must be at least 1, not {sample}")
+    name = name_of(scenario)
+    takes_system = any(item.default is item.empty for item in inspect.signature(scenario).parameters.values())
+
+    def run() -> None:
+        if inspect.iscoroutine(result := scenario(system) if takes_system else scenario()):  # type: ignore[call-arg]
+            result.close()
+            raise TypeError(f"declare the scenario {name} with `def` instead of `async def`")
+        system.wait_until_settled()
+
+    points = [CrashPoint.parse(only)] if only else _record(system, run, strict=strict)
+    if sample is not None and sample < len(points):
+        points = [points[(2 * index + 1) * len(points) // (2 * sample)] for index in range(sample)]
+    killed = []
+    for number, point in enumerate(points, 1):
+        system.report_progress(f"{name}: crash {number} of {len(points)}: {point}")
+        try:
+            with system._crashing(*point) as has_crashed:
+                run()
+            if has_crashed():
+                killed.append(str(point))
+            system.audit(allow_warnings=not strict)
+        except (Exception, pytest.fail.Exception) as error:  # noqa: BLE001  # The report includes its traceback.
+            again = f'system.crash_everywhere({name}, only="{point}")'
+            problem = f"{name} failed with a crash at {point}: {error}"
+            pytest.fail("\n".join([problem, *_describe_timelines(system), f"To reproduce it: {again}"]))
+    if not killed:
+        pytest.fail(f"{name} reached no crash point: let each run create its own data, with `system.new_id`")
+    system.report_progress(f"{name}: survived {len(killed)} crashes; {len(points) - len(killed)} points did not recur")
+    return killed
 
 
-def _around(*events: str) -> list[str]:
-    return [f"saga.{when}-{event}" for event in events for when in ("before", "after")]
+def _record(system: "RunningSystem", run: Callable[[], None], *, strict: bool) -> list[CrashPoint]:
+    system.wait_until_settled()
+    services = system._running_services()
+    for service in services:
+        system._arm(service, effect="record")
+    try:
+        run()
+    finally:
+        passed = {service: system._arm(service) for service in services}
+    system.audit(allow_warnings=not strict)
+    return [point for service, names in passed.items() for point in list_points(service, names)]
 
 
-def _external_points(coordinator: str, steps: Iterable[Step], operation: Operation) -> Iterator[str]:
-    """Yield the points around each external step's call, and around the commits of its intent and its result."""
-    commits, calls = commit_failpoints(coordinator), call_failpoints(coordinator)
-    for step in steps:
-        if step.is_external and (operation is Operation.DO or step.compensation):
-            for point in (*commits, *calls, *(f"{calls[1]},{commit}" for commit in commits)):
-                yield f"saga.before-call:{step.name}.{operation},{point}"
-
-
-def _participant_points(steps: Iterable[Step]) -> Iterator[tuple[str, str]]:
-    for activity in (step.do for step in steps if isinstance(step.do, RemoteActivity)):
-        service = activity.action.participant
-        if activity.mode is not ExecutionMode.PREPARE:
-            points = commit_failpoints(service)
-        else:
-            points = (
-                (BEFORE_PREPARE, AFTER_PREPARE) if activity.operation is Operation.DO else (BEFORE_COMMIT, AFTER_COMMIT)
-            )
-        yield from ((service, point) for point in points)
+def _describe_timelines(system: "RunningSystem") -> Iterator[str]:
+    """Yield the timeline of the transaction that each coordinator has started last."""
+    for service in system._running_services():
+        admin = system.http(service, admin=True)
+        for latest in admin.get("/v1/transactions/latest").json().get("transactions", ()):
+            yield f"The timeline of {latest['transaction_id']}, which is {latest['state']}:"
+            entries = admin.get(f"/v1/transactions/{latest['transaction_id']}/timeline").json().get("entries", [])
+            for entry in entries[-TIMELINE_ENTRIES_MAX:]:
+                yield f"  {entry['at'][11:23]} {entry['service']}: {entry['description']} {entry['detail']}".rstrip()

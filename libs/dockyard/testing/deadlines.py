@@ -1,6 +1,9 @@
-"""Time travel for a running system. No clock changes: the deadlines in the services' databases move instead."""
+"""Time travel for a running system.
 
-from collections.abc import Mapping, Sequence
+No clock changes. The due times in the services' databases move back, and one offset is added to `tx.now`.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from datetime import timedelta
 from typing import Any
@@ -8,16 +11,21 @@ from typing import Any
 from dockyard.audit.runner import wait_until_settled
 from dockyard.db import postgres
 from dockyard.errors import check_timedelta
+from dockyard.service.fault_routes import SELECT_TIME_OFFSET
 
-STOPS_MAX = 200
+STOPS_MAX = 5000
 
 NEXT_DEADLINE = """
-    SELECT least((SELECT min(scheduled_at) FROM dockyard.jobs WHERE kind LIKE 'timer:%' AND NOT parked),
+    SELECT least((SELECT min(scheduled_at) FROM dockyard.jobs WHERE kind ~ '^(timer|schedule):' AND NOT parked),
                  (SELECT min(wake_at) FROM dockyard.sagas WHERE status = 'waiting'),
                  (SELECT min(pending_until) FROM dockyard.external_calls WHERE pending_until > now())) - now()
 """
 LAST_POLL = "SELECT max(scheduled_at) - now() FROM dockyard.jobs WHERE kind LIKE 'call:%'"
-END_ATTEMPTS = "UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0"
+END_ATTEMPTS = """
+    UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0;
+    UPDATE dockyard.jobs SET due_at = now() WHERE open_attempts > 0 AND due_at > now()
+"""
+SET_OFFSET = "WITH old AS (DELETE FROM dockyard.time_offset) INSERT INTO dockyard.time_offset VALUES ($1)"
 MOVES = (
     "UPDATE dockyard.sagas SET wake_at = wake_at - $1::interval WHERE status = 'waiting'",
     "UPDATE dockyard.saga_waits SET deadline = deadline - $1::interval WHERE outcome = ''",
@@ -29,13 +37,21 @@ MOVES = (
     "UPDATE dockyard.tracked_choreographies SET deadline_at = deadline_at - $1::interval WHERE status <> 'ended'",
     """
     UPDATE dockyard.jobs SET scheduled_at = scheduled_at - $1::interval, due_at = due_at - $1
-     WHERE (kind LIKE 'timer:%' OR kind LIKE 'call:%') AND NOT parked
+     WHERE kind ~ '^(timer|schedule|call):' AND NOT parked
     """,
 )
 
 
-async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelta, settle_seconds: float) -> None:
-    """Move from one deadline to the next, and let the system settle at each. See `RunningSystem.advance`."""
+async def advance_deadlines(
+    database_urls: Mapping[str, str],
+    duration: timedelta,
+    settle_seconds: float,
+    announce: Callable[[], None] = lambda: None,
+) -> None:
+    """Move from one deadline to the next, and let the system settle at each. See `RunningSystem.advance`.
+
+    `announce` makes the running services read their offset, and look for due work.
+    """
     check_timedelta("duration", duration)
     if duration < timedelta(0):
         raise ValueError(f"the duration must not be negative, but is {duration}")
@@ -44,13 +60,17 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
         await wait_until_settled(database_urls, settle_seconds)
         # A call may be polled every few seconds for days, so only the first polls get a stop of their own.
         first_polls = max(await _read_delays(connections, LAST_POLL), default=duration)
-        moved = timedelta(0)
+        moved, offset_seconds = timedelta(0), await connections[0].fetchval(SELECT_TIME_OFFSET.text)
         for _ in range(STOPS_MAX):
             delays = [duration - moved, *await _read_delays(connections, NEXT_DEADLINE)]
             delay = min(*delays, first_polls - moved) if moved < first_polls else min(delays)
-            await _move(connections, delay)
-            await wait_until_settled(database_urls, settle_seconds)
             moved += delay
+            for connection in connections:
+                await connection.execute(SET_OFFSET, offset_seconds + moved.total_seconds())
+            announce()  # Before any work becomes due.
+            await _move(connections, delay)
+            announce()
+            await wait_until_settled(database_urls, settle_seconds)
             if moved == duration:
                 return
     raise TimeoutError(
@@ -60,7 +80,7 @@ async def advance_deadlines(database_urls: Mapping[str, str], duration: timedelt
 
 
 async def end_attempts(url: str) -> None:
-    """Let a killed service repeat its calls to outside systems at once, and not after their timeouts."""
+    """Let a killed service repeat its outside calls and its jobs at once, and not after their timeouts."""
     async with AsyncExitStack() as stack:
         connection = await _connect(stack, url)
         await connection.execute(END_ATTEMPTS)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,6 +11,19 @@ if TYPE_CHECKING:
     from dockyard.testing.running_system import RunningSystem
 
 pytest.register_assert_rewrite("dockyard.testing.participant_contract")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option that shortens crash sweeps."""
+    description = "Let `system.crash_everywhere` crash at only this many points of each scenario."
+    parser.getgroup("dockyard").addoption("--crash-sample", type=int, metavar="N", help=description)
+
+
+def _show(config: pytest.Config, line: str) -> None:
+    """Write to the terminal while pytest captures the output."""
+    if (capture := config.pluginmanager.get_plugin("capturemanager")) and config.get_verbosity() >= 0:
+        with capture.global_and_fixture_disabled():
+            print(f"\n{line}", end=" ", flush=True)  # noqa: T201
 
 
 class _SharedSystems:
@@ -37,6 +51,10 @@ def system(request: pytest.FixtureRequest, _shared_systems: _SharedSystems) -> "
         _shared_systems.running[description.sources] = _shared_systems.stack.enter_context(run_system(description))
     running = _shared_systems.running[description.sources]
     running.start_stopped_services()
+    running.crash_sample, running.report_progress = (
+        request.config.getoption("crash_sample"),
+        partial(_show, request.config),
+    )
     logs = {name: running.platform.home.log(name) for name in description.standalone_names}
     sizes = {name: log.stat().st_size for name, log in logs.items()}
     yield running

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequen
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, TypeVar
 
 import httpx
@@ -19,8 +19,11 @@ from dockyard.audit.databases import Databases, UnknownServiceError, open_databa
 from dockyard.audit.findings import Checked, Finding, Invariant
 from dockyard.audit.runner import AuditReport, audit, wait_until_settled
 from dockyard.auth.identity import OPERATOR
+from dockyard.core.context import TIME_OFFSET_PATH
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.runtime.failpoints import FAILPOINT_PATH
+from dockyard.service.fault_routes import SELECT_TIME_OFFSET
+from dockyard.testing.crash_sweep import Scenario, sweep
 from dockyard.testing.deadlines import advance_deadlines, end_attempts
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
@@ -86,10 +89,14 @@ class RunningSystem:
 
     Attributes:
         platform: The local platform, for addresses, database URLs and further kinds of restart.
+        crash_sample: The default `sample` of `crash_everywhere`.
+        report_progress: Shows a line while a long method runs.
     """
 
     def __init__(self, description: System, platform: LocalPlatform, stack: ExitStack) -> None:
         self.platform = platform
+        self.crash_sample: int | None = None
+        self.report_progress: Callable[[str], None] = print
         self._description = description
         self._clock = SystemClock()
         self._ids = IdGenerator(self._clock)
@@ -174,20 +181,31 @@ class RunningSystem:
         _run(wait_until_settled(self.platform.database_urls, TIMEOUT_SECONDS))
 
     def advance(self, duration: timedelta) -> None:
-        """Let time pass for all timers, waits, sleeps, pending actions and choreographies, and wait until they settle.
+        """Let time pass for `tx.now` and all due times, and wait until the system has settled.
 
-        Deadlines pass in order, including those that arise on the way: a sleep of a day and then a wait of a day both
-        end within two days. A pending action is polled at the start and at each deadline, not at every interval. All
-        tests share the system, so the deadlines that earlier tests have left move too.
+        Timers, schedules, waits, sleeps and the deadlines of pending actions and choreographies pass in order,
+        including those that arise on the way. A pending action is polled at the start and at each deadline, not at
+        every interval. All tests share the system, so its time never goes back: compute dates from `now`.
 
-        No clock changes: this moves the deadlines in the framework's tables. It does not move `tx.now`, the times in
-        your own tables and in timelines, TCC holds, tokens, retry delays or retention. A deadline that is given as a
-        date after this call is therefore as far away as it would have been without it.
+        Leases, holds, tokens, ids, key lifetimes, retry delays, retention and timelines keep real time, and so do
+        `datetime.now()` and SQL's `now()` in your own code.
 
         Raises:
-            TimeoutError: If the system does not settle, or more than 200 deadlines pass one after another.
+            TimeoutError: If the system does not settle, or more than 5,000 deadlines pass one after another.
         """
-        _run(advance_deadlines(self.platform.database_urls, duration, TIMEOUT_SECONDS))
+        clients = [self.http(service, admin=True) for service in self._running_services()]
+
+        def announce() -> None:
+            for client in clients:
+                client.put(TIME_OFFSET_PATH).raise_for_status()
+
+        _run(advance_deadlines(self.platform.database_urls, duration, TIMEOUT_SECONDS, announce))
+
+    @property
+    def now(self) -> datetime:
+        """The time that handlers get as `tx.now`."""
+        ((seconds,),) = self.query(next(iter(self.platform.database_urls)), SELECT_TIME_OFFSET)
+        return self._clock.now() + timedelta(seconds=seconds)
 
     def audit(self, *, allow_warnings: bool = False) -> AuditReport:
         """Wait until the system has settled, and fail the test unless all invariants hold, as `dockyard audit` does.
@@ -209,43 +227,75 @@ class RunningSystem:
             pytest.fail("\n".join(["the audit failed:", *problems]))
         return report
 
+    def crash_everywhere(
+        self, scenario: Scenario, *, sample: int | None = None, only: str = "", allow_warnings: bool = False
+    ) -> list[str]:
+        """Run a scenario once for each point at which a service could crash during it, and kill the service there.
+
+        A first run records the failpoints that the services pass: around each commit, saga step, outside call, event
+        and projection batch. After each run, the system must settle and pass `audit`. The first failure ends the test
+        with the point, the timeline and the line that reproduces it.
+
+        Args:
+            scenario: A function `(system)`, or one without arguments, that drives the system and asserts the outcome.
+                It runs many times, so it must create its own data, as with `new_id`. The clients of `http` repeat a
+                request whose service has died. Call `wait_until_settled` before you assert.
+            sample: Crash at only this many points, evenly spread. Defaults to pytest's option `--crash-sample`, or all.
+            only: Crash at only this point, as a failure has printed it.
+            allow_warnings: As for `audit`.
+
+        Returns:
+            The points at which a service was killed. Batching may keep a run from reaching some that were recorded.
+        """
+        __tracebackhide__ = True
+        return sweep(self, scenario, self.crash_sample if sample is None else sample, only, strict=not allow_warnings)
+
     @contextmanager
     def crash_at(self, service: str, point: str, *, audit: bool = True) -> Iterator[None]:
-        """Make a service kill itself with SIGKILL when the work that the `with` block starts reaches a crash point.
+        """Make a service kill itself with SIGKILL when the work that the `with` block starts reaches a failpoint.
 
         After the block, this waits until the service is ready again and the system has settled, and runs `audit`. The
-        test fails if the point was never reached. An interrupted call to an outside system is repeated at once, and not
-        after its timeout as it is after `kill`.
+        test fails if the point was never reached. An interrupted job or call to an outside system is repeated at once,
+        and not after its timeout as it is after `kill`.
 
         Args:
             service: The service to kill.
-            point: A name from `crash_points`. With several comma-separated names, the service passes them in order
-                and is killed at the last.
+            point: The name of a failpoint. With several comma-separated names, the service passes them in order and is
+                killed at the last.
             audit: False if the block finishes its work itself and leaves the system unsettled, for example with an open
                 hold. Then nothing waits for the system to settle, before or after the block.
         """
         if audit:
             self.wait_until_settled()  # Otherwise the work of an earlier test could reach the point.
-        pid = self.platform.wait_ready(self._check_name(service), timeout_seconds=TIMEOUT_SECONDS)
+        with self._crashing(service, point) as has_crashed:
+            yield
+            if audit:
+                self.wait_until_settled()
+            if not wait_until(has_crashed, self._clock, LATE_CRASH_SECONDS):
+                pytest.fail(f"{service} never reached the crash point {point}: check that the block runs that step")
+        if audit:
+            self.audit()
+
+    @contextmanager
+    def _crashing(self, service: str, point: str, times: int = 1) -> Iterator[Callable[[], bool]]:
+        """Arm a service during the block, and yield a function that tells whether it has crashed."""
+        self.platform.wait_ready(self._check_name(service), timeout_seconds=TIMEOUT_SECONDS)
         restarts = self.platform.process_state(service).restarts
 
         def has_crashed() -> bool:
             return self.platform.process_state(service).restarts > restarts
 
-        self._arm(service, point)
-        try:
-            with self._ending_attempts(service, has_crashed):
-                yield
-                if audit:
-                    self.wait_until_settled()
-                was_reached = wait_until(has_crashed, self._clock, LATE_CRASH_SECONDS)
-        finally:
-            self._arm(service, "")
-        if not was_reached:
-            pytest.fail(f"{service} never reached the crash point {point}: check that the block runs that step")
-        self.platform.wait_ready(service, not_pid=pid, timeout_seconds=TIMEOUT_SECONDS)
-        if audit:
-            self.audit()
+        self._arm(service, names=point, times=times)
+        with self._ending_attempts(service, has_crashed):
+            try:
+                yield has_crashed
+            finally:
+                self._arm(service)  # Only a live process responds, so `has_crashed` is final afterwards.
+        self.platform.wait_ready(service, timeout_seconds=TIMEOUT_SECONDS)
+
+    def _running_services(self) -> list[str]:
+        names = self._description.standalone_names
+        return [service for service in names if self.platform.process_state(service).phase != "stopped"]
 
     @contextmanager
     def _ending_attempts(self, service: str, has_crashed: Callable[[], bool]) -> Iterator[None]:
@@ -277,10 +327,11 @@ class RunningSystem:
 
         return replace(invariant, check=check)
 
-    def _arm(self, service: str, point: str) -> None:
-        response = self.http(service, admin=True).put(FAILPOINT_PATH, params={"names": point})
+    def _arm(self, service: str, **parameters: str | int) -> list[str]:
+        response = self.http(service, admin=True).put(FAILPOINT_PATH, params=parameters)
         if response.is_error:
             pytest.fail(f"{service}: {response.json()['detail']}")
+        return list(response.json())
 
     def _check_name(self, service: str) -> str:
         if service not in self._description.services:

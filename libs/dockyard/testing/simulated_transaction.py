@@ -10,9 +10,14 @@ import pytest
 
 from dockyard.core.unit_of_work import UnitOfWork
 from dockyard.eventsourcing.aggregate import Aggregate, take_pending
+from dockyard.eventsourcing.tracking import check_new, check_version
+from dockyard.messaging.event_envelopes import check_key
+from dockyard.messaging.outbox import encode_event
 from dockyard.messaging.topics import Topic
 from dockyard.runtime.clock import IdGenerator
-from dockyard.timers.scheduler import TimerCommand, check_due_time
+from dockyard.saga.postgres_log import id_reused_error
+from dockyard.saga.runtime import NewSaga
+from dockyard.timers.scheduler import TimerCommand, check_due_time, encode_timer
 from dockyard.transaction import Transaction
 
 A = TypeVar("A", bound=Aggregate)
@@ -65,12 +70,13 @@ class Store:
     events: list[Any] = field(default_factory=list)
     timers: dict[tuple[str, str], ScheduledTimer] = field(default_factory=dict)
     aggregates: dict[tuple[type[Aggregate], str], Any] = field(default_factory=dict)
+    sagas: dict[str, NewSaga] = field(default_factory=dict)
 
     def copy(self) -> "Store":
         """Return a store for a transaction to change. It replaces this one if the transaction commits."""
         for aggregate in self.aggregates.values():
             take_pending(aggregate)
-        return Store(list(self.events), dict(self.timers), deepcopy(self.aggregates))
+        return Store(list(self.events), dict(self.timers), deepcopy(self.aggregates), dict(self.sagas))
 
 
 class _NoDatabase:
@@ -106,7 +112,7 @@ class SimulatedTransaction(Transaction):
 
     def publish(self, topic: Topic, event: object, *, key: str | None = None, lazy: bool = False) -> None:
         """Record an event, if the topic can carry it."""
-        topic.codec(type(event)).encode(event)
+        encode_event(topic, event, self.id if key is None else key)
         self.store.events.append(event)
 
     def schedule(
@@ -119,16 +125,21 @@ class SimulatedTransaction(Transaction):
         key: str | None = None,
     ) -> None:
         """Record a timer, if its request and its time are valid."""
-        command.request_codec.encode(request)
-        due_at, key = self.now + check_due_time(command, after, at, self.now), key or self.new_id("tmr")
+        due_at, key = (
+            self.now + check_due_time(command, after, at, self.now),
+            self.new_id("tmr") if key is None else key,
+        )
+        encode_timer(command, request, key)
         self.store.timers[command.name, key] = ScheduledTimer(command, request, due_at, key)
 
     def cancel_timer(self, command: TimerCommand[Any], key: str) -> None:
         """Forget a timer."""
+        check_key(key, f"a timer for {command.name}")
         self.store.timers.pop((command.name, key), None)
 
     def add(self, aggregate: Aggregate) -> None:
         """Keep a new aggregate."""
+        check_new(aggregate, self.store.aggregates)
         self.store.aggregates[type(aggregate), aggregate.id] = aggregate
 
     async def load(self, cls: type[A], aggregate_id: str, *, expected_version: int | None = None) -> A:
@@ -138,8 +149,14 @@ class SimulatedTransaction(Transaction):
                 f"the saga loads the {cls.__name__} {aggregate_id}, which the simulation does not have: pass"
                 f" `aggregates=[{cls.__name__}.replay({aggregate_id!r}, events)]`, and choose the id with `saga_id`"
             )
+        check_version(self.store.aggregates[cls, aggregate_id], expected_version)
         return cast("A", self.store.aggregates[cls, aggregate_id])
 
     def after_commit(self, callback: Callable[[], object]) -> None:
         """Call `callback` if the function returns."""
         self.callbacks.append(callback)
+
+    def _start_saga(self, saga: NewSaga, start: Callable[[], None]) -> None:
+        first = self.store.sagas.setdefault(saga.saga_id, saga)
+        if (first.saga.plan.name, first.stored_input) != (saga.saga.plan.name, saga.stored_input):
+            raise id_reused_error(saga.saga_id, first.saga.plan.name)

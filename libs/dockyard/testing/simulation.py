@@ -31,6 +31,7 @@ from dockyard.saga.log_entries import (
     WokeUp,
 )
 from dockyard.saga.run import Failure, PendingStep, SagaStep, StepResults, to_abort_failure
+from dockyard.saga.runtime import NewSaga
 from dockyard.saga.selection import apply_selections
 from dockyard.saga.state_machine import (
     SagaState,
@@ -62,6 +63,7 @@ def simulate(
     aggregates: Iterable[Aggregate] = (),
     saga_id: str = "",
     now: datetime | None = None,
+    version: int | None = None,
 ) -> "SimulatedSaga":
     """Run a saga in memory until it ends, waits or is parked. Call it without `await`, even in an async test.
 
@@ -80,7 +82,7 @@ def simulate(
     - A plain function that returns a script. It gets an action's request, and otherwise the `SagaRun`.
 
     **Local functions really run**, unless they have a script: the pivot, local steps, their compensations and the
-    hooks. Their `tx` keeps events, timers and aggregates in memory, and discards them if the function raises.
+    hooks. Their `tx` keeps events, timers, aggregates and new sagas in memory, unless the function raises.
     `tx.session` fails the test, and so does an error in the saga's code that is not a `DockyardError`.
 
     Retries happen at once, and move the virtual clock by their delays. Parallel steps run in declared order. Nothing
@@ -95,16 +97,16 @@ def simulate(
         aggregates: What `tx.load` finds. Build them with `Aggregate.replay`.
         saga_id: Becomes `run.id`. Defaults to a new id.
         now: The start of the virtual clock. Defaults to the current time.
+        version: An earlier version that the steps' `since` and `until` describe. Defaults to the newest.
 
     Raises:
         ValueError: If a script's key is not a step or a function of the saga.
     """
-    compiled, clock = compile_saga(saga), VirtualClock(now or SystemClock().now())
+    compiled, clock = compile_saga(saga, version=version), VirtualClock(now or SystemClock().now())
     store = Store(aggregates={(type(aggregate), aggregate.id): aggregate for aggregate in aggregates})
     participants = ScriptedParticipants(compiled, {Operation.DO: results, Operation.UNDO: compensations}, clock, store)
-    stored_input = compiled.plan.input_codec.to_json(saga_input)
-    saga_id = saga_id or IdGenerator(clock).new("saga")
-    instance = SagaInstance(saga_id, saga.name, saga.version, stored_input, "", clock.now())
+    new = NewSaga.of(compiled, saga_id or IdGenerator(clock).new("saga"), saga_input, "simulation")
+    instance = SagaInstance(new.saga_id, saga.name, compiled.plan.version, new.stored_input, "", clock.now())
     return SimulatedSaga(compiled, instance, participants, clock)
 
 
@@ -149,7 +151,7 @@ class SimulatedSaga(StepResults):
     @property
     def state(self) -> str:
         """`waiting`, `parked`, `completed` or `compensated`."""
-        return self._state.outcome or describe_state(self._state)
+        return describe_state(self._state)
 
     @property
     def failure(self) -> Failure | None:
@@ -195,6 +197,11 @@ class SimulatedSaga(StepResults):
     def timers(self) -> list[ScheduledTimer]:
         """The timers that the local functions have scheduled, and have not replaced or cancelled."""
         return list(self._participants.store.timers.values())
+
+    @property
+    def started(self) -> dict[str, Any]:
+        """The input of each saga that the local functions have started, by its id. Those sagas do not run."""
+        return {saga_id: new.input for saga_id, new in self._participants.store.sagas.items()}
 
     def load(self, cls: type[A], aggregate_id: str) -> A:
         """Return an aggregate as the local functions have left it. Raises `KeyError` if there is none."""

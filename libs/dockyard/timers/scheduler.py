@@ -4,7 +4,7 @@ A timer is the only job of its command and key. Scheduling and cancelling it are
 """
 
 from collections.abc import Awaitable, Callable
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from dockyard.core.context import ServiceContext
@@ -62,22 +62,28 @@ class Scheduler:
         at: datetime | None,
     ) -> None:
         """Buffer a new timer. See `Transaction.schedule`."""
-        self._check(command, key)
-        delay = check_due_time(command, after, at, tx.now)
-        data = check_size(command.request_codec.encode(request), f"the request of a timer for {command.name}")
+        self._check(command)
+        delay, data = check_due_time(command, after, at, tx.now), encode_timer(command, request, key)
+        at = at and at.astimezone(UTC) - tx.unit.context.time_offset
         replace_job(tx.unit, JobReplacement(KIND_PREFIX + command.name, key, data, at, after, tx.traceparent))
         if delay <= timedelta():
             tx.after_commit(tx.unit.context.get(JobQueue).wake)
 
     def cancel(self, tx: "Transaction", command: TimerCommand[Any], key: str) -> None:
         """Buffer the deletion of a timer. See `Transaction.cancel_timer`."""
-        self._check(command, key)
+        self._check(command)
+        check_key(key, f"a timer for {command.name}")
         replace_job(tx.unit, JobReplacement(KIND_PREFIX + command.name, key))
 
-    def _check(self, command: TimerCommand[Any], key: str) -> None:
+    def _check(self, command: TimerCommand[Any]) -> None:
         if self.commands.get(getattr(command, "name", "")) is not command:
             raise ValueError(f"a timer needs a function that {self._service} has declared with `@service.command()`")
-        check_key(key, f"a timer for {command.name}")
+
+
+def encode_timer(command: TimerCommand[RequestT], request: RequestT, key: str) -> bytes:
+    """Check a new timer's key and request, and return the request's bytes."""
+    check_key(key, f"a timer for {command.name}")
+    return check_size(command.request_codec.encode(request), f"the request of a timer for {command.name}")
 
 
 def check_due_time(

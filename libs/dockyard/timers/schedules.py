@@ -6,6 +6,7 @@ due time takes effect once and in order, whatever replicas start and stop.
 
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
+from functools import partial
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import msgspec
@@ -62,16 +63,22 @@ class Schedule:
         """Run the schedule in a service. The service calls this at startup."""
 
         async def ensure_job() -> None:
-            due_at = self._next_after(context.clock.now())
-            values = {"kind": self._kind, "times": self._times, "data": self._encode(due_at), "at": due_at}
-            await context.database.execute_write(ENSURE_JOB, values)
+            due_at = self._next_after(context.clock.now() + context.time_offset)
+            values = {
+                "kind": self._kind,
+                "times": self._times,
+                "data": self._encode(due_at),
+            }
+            await context.database.execute_write(ENSURE_JOB, values | {"at": due_at - context.time_offset})
 
-        declare_firing(context, self._kind, self._timeout_seconds, self._prepare, ensure_job)
+        declare_firing(context, self._kind, self._timeout_seconds, partial(self._prepare, context), ensure_job)
 
-    def _prepare(self, job: Job) -> Firing:
+    def _prepare(self, context: ServiceContext, job: Job) -> Firing:
         due_at = msgspec.json.decode(job.data, type=_NextRun).due_at.astimezone(self._zone)
         next_at = self._next_after(due_at)
-        successor = JobReplacement(job.kind, job.key, self._encode(next_at), next_at, finishes=job)
+        successor = JobReplacement(
+            job.kind, job.key, self._encode(next_at), next_at - context.time_offset, finishes=job
+        )
         return Firing(self._handler, due_at, due_at.isoformat(), successor)
 
     def _next_after(self, time: datetime) -> datetime:

@@ -72,12 +72,13 @@ def register(app: typer.Typer) -> None:
     app.add_typer(transactions, name="tx")
 
 
-def list_transactions(  # (one parameter per CLI option)
+def list_transactions(  # noqa: PLR0913, PLR0917  (one parameter per CLI option)
     home: HomeOption,
     state: Annotated[
-        str, typer.Option(help="running, waiting, compensating, parked, unfinished, completed, rejected or all.")
+        str, typer.Option(help="running, waiting, compensating, parked, unfinished, completed, compensated or all.")
     ] = "",
     kind: Annotated[str, typer.Option(help="Show only this kind, such as a saga's name.")] = "",
+    business_key: Annotated[str, typer.Option(help="Show only the sagas with this business key.")] = "",
     newest: Annotated[bool, typer.Option("--newest", help="Start with the newest transaction.")] = False,
     limit: LimitOption = 50,
     after: AfterOption = "",
@@ -88,7 +89,9 @@ def list_transactions(  # (one parameter per CLI option)
 
     Asks every service that is a coordinator.
     """
+    state = state or ("all" if business_key else "")
     query = {"state": state, "kind": kind, "newest_first": str(newest), "page_size": str(limit), "page_token": after}
+    query["business_key"] = business_key
     coordinators = find_coordinators(home, url)
     page = fetch_page(coordinators, TRANSACTIONS_PATH, "transactions", query)
     rows, has_waiting = page["transactions"], not state and not as_json and _has_waiting_sagas(coordinators, kind)
@@ -339,6 +342,7 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> ResponsiveTable:
         idle, steps = format_duration(tx["age_seconds"]), ", ".join(tx["skippable"])
         blocker = tx["failure"] if tx["status"] == "ended" else tx["reason"] or tx["waits_for"]
         kind = f"{tx['kind']} v{tx['version']}" if tx["version"] else tx["kind"]
+        kind += f" for {tx['business_key']}" if tx["business_key"] else ""
         table.add_row(tx["transaction_id"], kind, tx["state"], idle, blocker, steps)
     return table
 

@@ -19,19 +19,25 @@ from dockyard_cli.traces.store import SpanStore
 from dockyard_cli.traces.trace_tree import TraceTree, find_traces
 
 PAGE_SIZE = 25
-STATES = ("all", "unfinished", "running", "waiting", "compensating", "parked", "completed", "rejected")
+STATES = ("all", "unfinished", "running", "waiting", "compensating", "parked", "completed", "compensated")
 
 router = APIRouter(prefix="/transactions")
 
 
 @router.get("")
 async def list_transactions(
-    page: ConsoleRequest, state: str = "all", kind: str = "", service: str = "", after: str = "", find: str = ""
+    page: ConsoleRequest,
+    state: str = "all",
+    kind: str = "",
+    service: str = "",
+    after: str = "",
+    find: str = "",
+    key: str = "",
 ) -> Response:
     if find.strip():
         return page.console.redirect(page.console.url(f"/transactions/{find.strip()}"))
     query: dict[str, str | int] = {"state": state, "kind": kind.strip(), "newest_first": True}
-    query["page_size"] = PAGE_SIZE
+    query |= {"page_size": PAGE_SIZE, "business_key": key.strip()}
     if service:
         found = Responses({service: await page.admin.get(service, TRANSACTIONS_PATH, **query, page_token=after)})
         versions = Responses()
@@ -46,7 +52,7 @@ async def list_transactions(
         versions=versions.items("versions"),
         errors=found.errors,
         states=STATES,
-        filters={"state": state, "kind": kind, "service": service},
+        filters={"state": state, "kind": kind, "service": service, "key": key},
         after=after,
     )
 

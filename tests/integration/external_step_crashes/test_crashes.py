@@ -10,23 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.testing import RunningSystem, crash_points
+from dockyard.testing import RunningSystem
 from dockyard.testing.running_system import run_system
 from dockyard_cli.system import System
-from examples.how_to.external_step import opening
 from tests.conftest import KILLED
 
 pytestmark = pytest.mark.xdist_group("external-step-crashes")
 
 LIMIT_MAX = 1000
-FORWARD = crash_points(opening, coordinator="accounts")
-BACKWARD = crash_points(opening, coordinator="accounts", compensating=True)
-# The state in which the saga must leave its card, and the crash point.
-CRASHES = [
-    *(("active", point) for _, point in FORWARD),
-    *(("closed", point) for _, point in dict.fromkeys([*FORWARD, *BACKWARD])),
-]
-SAMPLE = ("closed", "saga.before-call:issue-card.do,accounts.call.after")
 
 
 @dataclass
@@ -86,20 +77,20 @@ def banking(issuer: Issuer) -> Iterator[RunningSystem]:
 
 
 @pytest.mark.parametrize(
-    ("state", "point"),
-    [pytest.param(*crash, marks=() if crash == SAMPLE else pytest.mark.sweep) for crash in CRASHES],
+    ("state", "only"),
+    [
+        ("closed", "accounts accounts.call.after 1"),
+        *(pytest.param(state, "", marks=pytest.mark.sweep) for state in ("active", "closed")),
+    ],
 )
 def test_crash_leaves_one_card_which_a_compensation_closes(
-    banking: RunningSystem, issuer: Issuer, state: str, point: str, record_property: Callable[[str, object], None]
+    banking: RunningSystem, issuer: Issuer, state: str, only: str, record_property: Callable[[str, object], None]
 ) -> None:
-    application = {"holder_id": banking.new_id("holder"), "limit": LIMIT_MAX + (state == "closed")}
-
-    with banking.crash_at("accounts", point):
+    def open_account() -> None:
+        application = {"holder_id": banking.new_id("holder"), "limit": LIMIT_MAX + (state == "closed")}
         banking.http("accounts").post("/accounts", json=application).raise_for_status()
+        banking.wait_until_settled()
+        assert [card.state for card in issuer.cards.values() if card.holder_id == application["holder_id"]] == [state]
 
-    assert [card.state for card in issuer.cards.values() if card.holder_id == application["holder_id"]] == [state]
-    record_property(KILLED, f"{'external':14} {state:10} {'accounts':10} {point}")
-
-
-def test_sample_is_one_of_the_crashes() -> None:
-    assert SAMPLE in CRASHES
+    for point in banking.crash_everywhere(open_account, only=only):
+        record_property(KILLED, f"{'external':14} {state:10} {point}")

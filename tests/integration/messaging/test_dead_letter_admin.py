@@ -89,10 +89,8 @@ async def test_skipping_a_dead_letter_logs_it_without_its_payload_and_unblocks_i
 
     assert (action["action_type"], action["operator"], action["evidence"]) == ("skip", "omar", "ticket 7")
     assert await harness.effects() == ["e01", "e03", "e04"]
-    logged = await harness.rows(
-        "SELECT message->>'event_id', coalesce(message->>'data', message->>'error', '')::bytea FROM dockyard.message_actions"
-    )
-    assert [tuple(row) for row in logged] == [("e02", b"")]
+    logged = await harness.rows("SELECT message->>'event_id', message ?| '{data,error}' FROM dockyard.message_actions")
+    assert [tuple(row) for row in logged] == [("e02", False)]
 
 
 async def test_ids_of_different_lengths_are_listed_in_order(

@@ -44,7 +44,7 @@ ADVANCE = f"""
     WITH jobs AS ({PASS_TIME})
     UPDATE dockyard.external_calls SET pending_since = pending_since - $1, pending_until = pending_until - $1,
            attempted_at = attempted_at - $1, first_attempted_at = first_attempted_at - $1
-"""
+"""  # noqa: S608
 
 
 class WokenCoordinator(EndedExcept):

@@ -22,8 +22,8 @@ MUTANTS = (
     Mutant(
         "a job ignores Retry-After",
         "libs/dockyard/jobs/retry_rule.py",
-        "max(backoff_seconds, wait_seconds)",
-        "backoff_seconds",
+        "outage_seconds, attempt.wait_seconds)",
+        "outage_seconds)",
         (f"{TESTS}::test_a_request_to_wait_is_obeyed_and_counts_after_a_day",),
     ),
     Mutant(
@@ -39,5 +39,12 @@ MUTANTS = (
         "open_attempts = open_attempts - 1 WHERE",
         "open_attempts = open_attempts WHERE",
         (f"{TESTS}::test_a_shutdown_does_not_count",),
+    ),
+    Mutant(
+        "suspects run beside each other",
+        "libs/dockyard/jobs/suspects.py",
+        "await stack.enter_async_context(self.turn)",
+        "pass",
+        ("tests/integration/jobs/test_crashes.py::test_work_that_kills_its_process_is_parked[saga-parked]",),
     ),
 )

@@ -45,8 +45,8 @@ MUTANTS = (
     Mutant(
         "an attempt that only waited in a queue is counted",
         "libs/dockyard/saga/state_machine.py",
-        "if awaits_turn or awaits_recovery",
-        "if awaits_recovery",
+        "max(saga.queue_wait_seconds, outage_seconds)",
+        "outage_seconds",
         ("tests/integration/execution/test_queues.py::test_only_attempts_that_never_began_are_not_counted",),
     ),
     Mutant(

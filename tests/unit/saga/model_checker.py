@@ -17,7 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from dockyard.saga import state_machine
-from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, StepKind
+from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, Step, StepKind
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
@@ -322,7 +322,7 @@ class SagaModelChecker:
             return
         in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no response")
         for done in self._do(participants, index):
-            yield done, _result_entry(action.step, done[index])
+            yield done, _result_entry(self.saga.steps[index], done[index])
             if self.faults:
                 yield done, in_doubt
                 if self.budget.outages:
@@ -338,7 +338,8 @@ class SagaModelChecker:
             yield participants
             return
         fixed_result = (self.fixed_results or {}).get(self._names[index])
-        may_reject = self.saga.steps[index].kind is not StepKind.RETRIABLE
+        step = self.saga.steps[index]
+        may_reject = step.kind is not StepKind.RETRIABLE or step.continues_if_rejected
         for row in [fixed_result] if fixed_result else [DONE, *[REJECTED] * may_reject]:
             yield _replace_item(participants, index, effect._replace(row=row))
 
@@ -355,7 +356,9 @@ class SagaModelChecker:
         applied = tuple(effect.is_applied for effect in node.participants)
         match log.phase:
             case SagaPhase.ENDED if log.outcome == state_machine.COMPLETED:
-                self._expect(all(applied), "completed, but an effect is missing", node)
+                for step, effect in zip(self.saga.steps, node.participants, strict=True):
+                    is_right = effect.row == REJECTED if log.step_state(step.name).continued else effect.is_applied
+                    self._expect(is_right, "completed, but an effect is missing or not rejected", node)
             case SagaPhase.ENDED if log.outcome == state_machine.FORCED:
                 pass  # A forced close guarantees nothing about the effects.
             case SagaPhase.ENDED:
@@ -431,8 +434,9 @@ def _undo(effect: ModelledParticipantState) -> ModelledParticipantState:
     return effect._replace(undone=effect.row == DONE)
 
 
-def _result_entry(step: str, effect: ModelledParticipantState) -> AnyLogEntry:
-    return StepDone(step) if effect.row == DONE else StepRejected(step, effect.row, "no", is_stored=True)
+def _result_entry(step: Step, effect: ModelledParticipantState) -> AnyLogEntry:
+    rejection = StepRejected(step.name, effect.row, "no", is_stored=True, continues=step.continues_if_rejected)
+    return StepDone(step.name) if effect.row == DONE else rejection
 
 
 def _replace_item(items: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]

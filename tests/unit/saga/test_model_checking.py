@@ -10,6 +10,7 @@
 The same search must also detect each bug that is injected into the state machine.
 """
 
+import dataclasses
 from itertools import product
 
 import pytest
@@ -41,6 +42,10 @@ PARALLEL = SagaPlan(
 NO_PIVOT = SagaPlan("no pivot", (step("deduct"), retriable("notify")))
 ALL_UNDOABLE = SagaPlan("all undoable", (step("deduct"), step("charge", attempts=1)))
 NO_COMPENSATION = SagaPlan("no compensation", (step("deduct", attempts=1), without_compensation("register")))
+CONTINUING = SagaPlan(
+    "continuing",
+    (step("deduct", attempts=1), dataclasses.replace(step("gift"), continues_if_rejected=True), pivot("confirm", 1)),
+)
 PIVOT_FIRST = SagaPlan("pivot first", (pivot("cancel-booking"), retriable("refund", 1), retriable("restock", 1)))
 
 
@@ -59,6 +64,7 @@ def _param_id(value: object) -> str:
 
 
 QUICK_CASES = [
+    (CONTINUING, FaultBudget(crashes=1, unstored_rejections=1)),
     (THREE_ATTEMPTS, FaultBudget(crashes=1)),
     (PIVOT_FIRST, FaultBudget(crashes=1, resumes=1, skips=2, forced=1)),
     (SINGLE_ATTEMPT, FaultBudget(rivals=1, cancels=1)),
@@ -67,6 +73,7 @@ QUICK_CASES = [
     (NO_COMPENSATION, FaultBudget(crashes=1, skips=1, unstored_rejections=1)),
 ]
 SWEEP_CASES = [
+    (CONTINUING, FaultBudget(rivals=1, cancels=1)),
     (TWO_UNDOS, FaultBudget(crashes=1, cancels=1)),
     (SHORT, FaultBudget(crashes=2, cancels=1)),
     (SHORT, FaultBudget(crashes=1, cancels=1, resumes=1)),

@@ -96,6 +96,8 @@ class GatedSagaLog:
     async def after_search(self, found: Collection[str]) -> None:
         pass
 
+    async def pass_turns(self, turns: Collection[str] | None) -> None: ...
+
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         return await self._log.load(saga_ids)
 

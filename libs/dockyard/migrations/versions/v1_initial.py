@@ -177,6 +177,8 @@ JOBS = (
     "CREATE INDEX jobs_by_schedule ON dockyard.jobs (scheduled_at, id)",
     # See `dockyard.jobs.suspects`.
     'CREATE TABLE dockyard.interruptions (work text COLLATE "C" PRIMARY KEY, count int NOT NULL)',
+    # By how much a test has advanced the time. See `dockyard.testing.deadlines`.
+    "CREATE TABLE dockyard.time_offset (seconds float8 NOT NULL)",
 )
 
 EVENT_SOURCING = (
@@ -528,7 +530,7 @@ CHOREOGRAPHIES = (
         wait_ended_by text[] COLLATE "C" NOT NULL DEFAULT '{}',
         parked_reason text COLLATE "C" NOT NULL DEFAULT '',
         failure_code text COLLATE "C" NOT NULL DEFAULT '',
-        outcome text COLLATE "C" NOT NULL DEFAULT '' CHECK (outcome IN ('', 'completed', 'rejected'))
+        outcome text COLLATE "C" NOT NULL DEFAULT '' CHECK (outcome IN ('', 'completed', 'compensated'))
     ) WITH (fillfactor = 70)
     """,
     """
@@ -589,13 +591,45 @@ COORDINATORS = (
         wake_at timestamptz,
         woke_at timestamptz,
         is_urgent boolean NOT NULL DEFAULT false,
-        should_resume boolean NOT NULL DEFAULT false
+        should_resume boolean NOT NULL DEFAULT false,
+        business_key text COLLATE "C" NOT NULL DEFAULT '',
+        -- Sagas with the same `turn` run one after another. `queued_as` is the place of one that has not got its turn.
+        turn text COLLATE "C",
+        queued_as bigint
     ) WITH (fillfactor = 70)
     """,
     "CREATE INDEX sagas_unfinished ON dockyard.sagas (saga_id) WHERE status IN ('running', 'compensating')",
     """
     CREATE INDEX sagas_runnable ON dockyard.sagas (saga, is_urgent, coalesce(wake_at, '-infinity'))
-     WHERE status IN ('running', 'compensating', 'waiting')
+     WHERE status IN ('running', 'compensating', 'waiting') AND queued_as IS NULL
+    """,
+    "CREATE INDEX sagas_by_business_key ON dockyard.sagas (business_key, saga_id) WHERE business_key <> ''",
+    "CREATE SEQUENCE dockyard.saga_queue",
+    """
+    CREATE INDEX sagas_by_turn ON dockyard.sagas (turn, queued_as NULLS FIRST)
+     WHERE turn IS NOT NULL AND status <> 'ended'
+    """,
+    # Gives each turn to the transaction of its first unfinished saga. VOLATILE makes the update see what the previous
+    # holder of the lock has written. A saga whose row is locked keeps its place, and gets its turn later.
+    """
+    CREATE FUNCTION dockyard.pass_saga_turns(turns text[]) RETURNS void LANGUAGE plpgsql VOLATILE AS $$
+    BEGIN
+        IF turns IS NULL THEN
+            turns := ARRAY(SELECT DISTINCT turn FROM dockyard.sagas
+                            WHERE turn IS NOT NULL AND status <> 'ended' AND queued_as IS NOT NULL);
+        END IF;
+        PERFORM pg_advisory_xact_lock(hashtext('saga turns'), 0);
+        UPDATE dockyard.sagas SET queued_as = NULL, woke_at = now(), updated_at = now()
+         WHERE saga_id = ANY(ARRAY(
+            SELECT queued.saga_id FROM unnest(turns) AS wanted, LATERAL (
+                SELECT split_part(saga_id, '/', 1) AS id FROM dockyard.sagas
+                 WHERE turn = wanted COLLATE "C" AND status <> 'ended' ORDER BY queued_as NULLS FIRST LIMIT 1) AS first,
+            LATERAL (
+                SELECT saga_id FROM dockyard.sagas
+                 WHERE saga_id >= first.id AND saga_id < first.id || '0' AND queued_as IS NOT NULL
+                   AND turn || '' = wanted COLLATE "C" FOR NO KEY UPDATE SKIP LOCKED) AS queued));
+    END
+    $$
     """,
     "CREATE INDEX sagas_parked ON dockyard.sagas (updated_at) WHERE status = 'parked'",
     "CREATE INDEX sagas_parked_by_id ON dockyard.sagas (saga_id) WHERE status = 'parked'",

@@ -30,7 +30,10 @@ from dockyard.participant.holds import step_columns
 from dockyard.payloads import to_safe_text
 from dockyard.resilience.failure_classification import requested_wait_seconds
 from dockyard.runtime.batching import Batcher
+from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import format_traceparent
+
+log = get_logger(__name__)
 
 KIND_PREFIX = "call:"
 
@@ -394,7 +397,8 @@ async def record_failure(connection: Connection, key: BarrierKey, error: Excepti
         "wait_seconds": requested_wait_seconds(error),
         "final_error": to_safe_text(error.message) if isinstance(error, NotRepeatableError) else "",
     }
-    await connection.execute(RECORD_FAILURE, values)
+    if await connection.count(RECORD_FAILURE, values):
+        log.error("job became a dead letter", extra={"key": f"{key.transaction_id} {key.step}", "error": str(error)})
 
 
 def _to_pending_answers(rows: Rows) -> dict[BarrierKey, PendingAnswer | None]:

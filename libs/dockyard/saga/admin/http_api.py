@@ -24,6 +24,7 @@ from dockyard.saga.admin.types import (
     Timeline,
     VersionList,
 )
+from dockyard.saga.log import BUSINESS_KEY_LENGTH_MAX
 from dockyard.validation import JUSTIFICATION, KEYWORD, TRANSACTION_ID
 
 TransactionId = Annotated[
@@ -41,12 +42,15 @@ StateFilter = Annotated[
     str,
     KEYWORD.optional,
     Query(
-        description="Filter by state. Empty is `unfinished` without `waiting`. `rejected` includes `closed`.",
+        description="Filter by state. Empty is `unfinished` without `waiting`. `compensated` includes `forced`.",
         json_schema_extra={"enum": list(STATE_FILTERS)},
     ),
 ]
 KindFilter = Annotated[str, TRANSACTION_ID.optional, Query(description="Filter by kind, such as a saga's name.")]
 PrefixFilter = Annotated[str, TRANSACTION_ID.optional, Query(description="Filter by the start of the id.")]
+KeyFilter = Annotated[
+    str, Query(description="Filter by business key.", max_length=BUSINESS_KEY_LENGTH_MAX, pattern=r"^[^\x00-\x1f]*$")
+]
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
@@ -125,13 +129,20 @@ def _add_query_routes(routes: APIRouter, admin: Callable[[], DistributedTransact
         state: StateFilter = "",
         kind: KindFilter = "",
         id_prefix: PrefixFilter = "",
+        business_key: KeyFilter = "",
         newest_first: bool = False,
         page_size: PageSize = PAGE_SIZE,
         page_token: PageToken = "",
     ) -> DistributedTransactionPage:
         """List distributed transactions in id order, by default the unfinished ones except waiting sagas."""
         return await admin().list_transactions(
-            state, page_size, page_token, kind=kind, prefix=id_prefix, newest_first=newest_first
+            state,
+            page_size,
+            page_token,
+            kind=kind,
+            prefix=id_prefix,
+            newest_first=newest_first,
+            business_key=business_key,
         )
 
     # These three must be registered before the next routes, which would match their paths as a transaction id.

@@ -196,6 +196,7 @@ def expect_after_close(target: SagaTarget, decision: Decision) -> list[ExpectedE
         for step in target.saga.plan.steps
         if isinstance(step.do, RemoteActivity)
         and not step.selector
+        and not target.state.step_state(step.name).continued
         # The effect of an action without a compensation may remain after a failure.
         and (completes or step.compensation or step.kind is not StepKind.COMPENSATABLE)
     ]

@@ -64,7 +64,7 @@ from dockyard.transaction import Transaction
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from dockyard.validation import TRANSACTION_ID
 
-ACTIVE_STATES, ENDED_STATES = ("running", "compensating", "parked"), ("completed", "rejected")
+ACTIVE_STATES, ENDED_STATES = ("running", "compensating", "parked"), ("completed", "compensated")
 UNFINISHED_STATES = (*ACTIVE_STATES, "waiting")
 # The states that each value of the `state` filter selects. By default, waiting sagas must not bury the others.
 STATE_FILTERS = {
@@ -92,12 +92,13 @@ _SELECT_IDS = """
     UNION ALL
     (SELECT saga_id FROM dockyard.sagas WHERE status = 'waiting' AND 'waiting' = ANY(:states) AND {page})
     UNION ALL
-    (SELECT saga_id FROM dockyard.sagas WHERE status = 'ended' AND :states && ARRAY['completed', 'rejected']
-        AND CASE outcome WHEN 'completed' THEN outcome ELSE 'rejected' END = ANY(:states) AND {page})
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'ended' AND :states && ARRAY['completed', 'compensated']
+        AND CASE outcome WHEN 'completed' THEN outcome ELSE 'compensated' END = ANY(:states) AND {page})
 """
+_FILTERS = ":kind IN ('', saga) AND (:business_key = '' OR business_key = :business_key)"
 # By the value of `newest_first`.
 SELECT_IDS = {
-    newest_first: text(_SELECT_IDS.format(page=f":kind IN ('', saga) AND {page} LIMIT :limit")).bindparams(
+    newest_first: text(_SELECT_IDS.format(page=f"{_FILTERS} AND {page} LIMIT :limit")).bindparams(
         *text_arrays("states")
     )
     for newest_first, page in (
@@ -173,20 +174,21 @@ class DistributedTransactionAdmin:
         kind: str = "",
         prefix: str = "",
         newest_first: bool = False,
+        business_key: str = "",
     ) -> DistributedTransactionPage:
         """Return a page of distributed transactions in id order, omitting sagas whose log this replica cannot read."""
         if state not in STATE_FILTERS:
             choices = ", ".join(filter(None, STATE_FILTERS))
             raise InvalidRequestError(f"state must be empty or one of {choices}, not {state[:40]!r}")
-        scope = ("transactions", state, kind, prefix, str(newest_first))
+        scope = ("transactions", state, kind, prefix, str(newest_first), business_key)
         after = decode_page_token(page_token, *scope) or (prefix + ID_MAX if newest_first else _id_before(prefix))
         query = DistributedTransactionQuery(
             states=STATE_FILTERS[state], kind=kind, newest_first=newest_first, after=after, limit=page_size + 1
         )
         async with self._context.database.read() as connection:
             params = {"states": [*query.states], "kind": kind, "after": after, "limit": query.limit}
-            rows = await connection.execute(SELECT_IDS[newest_first], params)
-        others = await self._source.list_page(query) if self._source else ()
+            rows = await connection.execute(SELECT_IDS[newest_first], params | {"business_key": business_key})
+        others = await self._source.list_page(query) if self._source and not business_key else ()
         found = {*rows.column(), *(other.transaction_id for other in others)}
         ids = sorted((key for key in found if key.startswith(prefix)), reverse=newest_first)
         page = ids[:page_size]
@@ -455,7 +457,7 @@ class DistributedTransactionAdmin:
         return self._with_state_and_age(self._summarise(found) if isinstance(found, StoredSaga) else found)
 
     def _with_state_and_age(self, summary: DistributedTransactionSummary) -> DistributedTransactionSummary:
-        outcome = "rejected" if summary.failure else "completed"
+        outcome = "compensated" if summary.failure else "completed"
         state = summary.state or (outcome if summary.status == ENDED else summary.status)
         age_seconds = max((self._context.clock.now() - summary.since).total_seconds(), 0.0)
         return replace(summary, state=state, age_seconds=age_seconds)
@@ -477,7 +479,8 @@ class DistributedTransactionAdmin:
 
 
 async def _append_entries(tx: Transaction, stored: StoredSaga, entries: Sequence[AnyLogEntry]) -> None:
-    records = [LogRecord(seq, tx.now, entry) for seq, entry in enumerate(entries, len(stored.records) + 1)]
+    now = tx.unit.context.clock.now()
+    records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, len(stored.records) + 1)]
     try:
         await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, records)])
     except LogConflictError:

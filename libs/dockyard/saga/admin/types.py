@@ -23,8 +23,8 @@ class DistributedTransactionSummary:
         kind: The saga's name.
         status: `waiting` means that a saga waits for a signal, a time or a pending action. `parked` means that the
             transaction waits for an operator.
-        state: The status, or once the transaction has ended `completed` or `rejected`. It is `closed` if an operator
-            closed a saga that was not compensating. If it is empty, the framework derives it from `failure`.
+        state: The status, or once the transaction has ended `completed`, `compensated` or, if an operator has
+            closed it, `forced`. If it is empty, the framework derives it from `failure`.
         phase: The status in more detail, such as `parked-compensating`.
         reason: The reason for parking the transaction, or its outcome if it has ended.
         waits_for: What an unfinished transaction is waiting for.
@@ -37,6 +37,7 @@ class DistributedTransactionSummary:
         failure: Why the transaction compensates or has not completed, as `code: message`. Otherwise empty.
         wake_at: When a waiting saga continues at the latest, by the database's clock.
         signals: The waits for a signal that a waiting saga has reached, each with the signal's type and its fields.
+        business_key: The key with which the saga was started, or empty.
     """
 
     transaction_id: str
@@ -55,6 +56,7 @@ class DistributedTransactionSummary:
     failure: str = ""
     wake_at: datetime | None = None
     signals: Mapping[str, str] = field(default_factory=dict)
+    business_key: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +64,7 @@ class DistributedTransactionQuery:
     """The filters and the position of one page of distributed transactions, which are sorted by id.
 
     Attributes:
-        states: Any of `running`, `waiting`, `compensating`, `parked`, and the ended `completed` and `rejected`.
+        states: Any of `running`, `waiting`, `compensating`, `parked`, and the ended `completed` and `compensated`.
         kind: The kind to select. Empty selects all.
         newest_first: True to sort in descending order.
         after: The id of the last transaction on the previous page, or an id that sorts before the first page.
@@ -307,7 +309,7 @@ class Timeline:
         transaction_id: The transaction's id, without a saga's suffix.
         trace_id: The trace of the request that started the transaction.
         kind: The name of the transaction's newest saga.
-        state: The state of that saga: running, waiting, compensating, parked, completed, rejected or closed.
+        state: The state of that saga: running, waiting, compensating, parked, completed, compensated or forced.
         waits_for: What an unfinished transaction is waiting for.
         waits_since: Since when it has been waiting.
         entries: What happened, oldest first.
@@ -348,7 +350,7 @@ class DistributedTransactionSource(Protocol):
     async def act(self, tx: Transaction, request: OperatorRequest, transaction: DistributedTransactionSummary) -> None:
         """Apply an operator's action to an unfinished distributed transaction that `get` has just returned.
 
-        Closing must end the transaction as rejected. It is rolled back if a participant still has an effect of the
+        Closing must end the transaction as failed. It is rolled back if a participant still has an effect of the
         transaction, unless the operator forces it.
 
         Raises:
