@@ -25,34 +25,30 @@ class Quote(BaseModel):
     price: int
 
 
+booking = Saga("book-trip", input=TripRequest, version=2)
+
+with booking.parallel():
+    rooms = booking.step(RESERVE_ROOMS, lambda run: RoomRequest(hotel_id=run.input.hotel_id, rooms=run.input.people))
+    seats = booking.step(RESERVE_SEATS, lambda run: SeatRequest(flight_id=run.input.flight_id, seats=run.input.people))
+
+
+# A quote has no effect that could be compensated.
+@booking.local(compensate=False, since=2)
 async def quote_insurance(tx: Transaction, run: SagaRun[TripRequest]) -> Quote:
     return Quote(price=20 * run.input.people)
 
 
-def declare_booking(version: int) -> Saga[TripRequest]:
-    saga = Saga("book-trip", input=TripRequest, version=version)
-
-    with saga.parallel():
-        rooms = saga.step(RESERVE_ROOMS, lambda run: RoomRequest(hotel_id=run.input.hotel_id, rooms=run.input.people))
-        seats = saga.step(RESERVE_SEATS, lambda run: SeatRequest(flight_id=run.input.flight_id, seats=run.input.people))
-
-    # The new step. A quote has no effect that could be compensated.
-    insurance = saga.local(compensate=False)(quote_insurance) if version >= 2 else None
-
-    @saga.pivot
-    async def book(tx: Transaction, run: SagaRun[TripRequest]) -> None:
-        trip = await tx.load(Trip, run.id)
-        trip.book(price=run[rooms].price + run[seats].price + (run[insurance].price if insurance else 0))
-        tx.publish(TRIPS, TripBooked(trip_id=trip.id), key=trip.id)
-
-    @saga.on_failure
-    async def reject(tx: Transaction, run: SagaRun[TripRequest]) -> None:
-        trip = await tx.load(Trip, run.id)
-        trip.record(Rejected(run.failure.code))
-
-    return saga
+@booking.pivot
+async def book(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+    trip, insurance = await tx.load(Trip, run.id), run.get(quote_insurance)
+    trip.book(price=run[rooms].price + run[seats].price + (insurance.price if insurance else 0))
+    tx.publish(TRIPS, TripBooked(trip_id=trip.id), key=trip.id)
 
 
-booking, old_booking = declare_booking(2), declare_booking(1)
+@booking.on_failure
+async def reject(tx: Transaction, run: SagaRun[TripRequest]) -> None:
+    trip = await tx.load(Trip, run.id)
+    trip.record(Rejected(run.failure.code))
+
+
 tcc_booking = booking.as_tcc()
-ALL_VERSIONS = [booking, tcc_booking, old_booking, old_booking.as_tcc()]

@@ -1,10 +1,13 @@
-"""A service that reminds a borrower of a book every week, until the book is returned."""
+"""A library that reminds a borrower of a book every week, and renews memberships every month."""
 
-from datetime import timedelta
+from calendar import monthrange
+from datetime import datetime, timedelta
+from typing import Annotated
 
+from fastapi import Security
 from pydantic import BaseModel
 
-from dockyard import Service, Topic, Transaction
+from dockyard import Caller, IdempotencyKey, Service, Topic, Transaction, authenticate
 
 
 class Loan(BaseModel):
@@ -15,10 +18,31 @@ class LoanOverdue(BaseModel):
     book_id: str
 
 
+class Member(BaseModel):
+    id: str
+
+
+class Renewal(BaseModel):
+    member_id: str
+    joined_at: datetime
+    month: int = 0
+
+
+class FeeDue(BaseModel):
+    member_id: str
+    due_at: datetime
+
+
+class NewsletterDue(BaseModel):
+    month: str
+
+
 LOANS = Topic("loans", events=[LoanOverdue], publishers=["library"], subscribers=["mail"])
+MEMBERS = Topic("members", events=[FeeDue, NewsletterDue], publishers=["library"], subscribers=["mail"])
 
 service = Service("library")
 service.publishes(LOANS)
+service.publishes(MEMBERS)
 
 
 @service.command()
@@ -35,3 +59,31 @@ async def lend(tx: Transaction, loan: Loan) -> None:
 @service.command()
 async def return_book(tx: Transaction, loan: Loan) -> None:
     tx.cancel_timer(remind, loan.book_id)
+
+
+def add_months(time: datetime, months: int) -> datetime:
+    """Return the same day of a later month, or that month's last day if it is shorter."""
+    year, month = divmod(time.year * 12 + time.month - 1 + months, 12)
+    return time.replace(year=year, month=month + 1, day=min(time.day, monthrange(year, month + 1)[1]))
+
+
+@service.command()
+async def renew(tx: Transaction, renewal: Renewal) -> None:
+    tx.publish(MEMBERS, FeeDue(member_id=renewal.member_id, due_at=tx.now), key=renewal.member_id)
+    following = renewal.model_copy(update={"month": renewal.month + 1})
+    tx.schedule(renew, following, at=add_months(renewal.joined_at, following.month), key=renewal.member_id)
+
+
+@service.command()
+async def join(tx: Transaction, member: Member) -> None:
+    tx.schedule(renew, Renewal(member_id=member.id, joined_at=tx.now), at=tx.now, key=member.id)
+
+
+@service.app.post("/memberships", status_code=204)
+async def post_membership(caller: Annotated[Caller, Security(authenticate)], key: IdempotencyKey) -> None:
+    await join(Member(id=caller.subject), key=key)
+
+
+@service.schedule("0 6 1 * *", timezone="Europe/Berlin")
+async def send_newsletter(tx: Transaction, due_at: datetime) -> None:
+    tx.publish(MEMBERS, NewsletterDue(month=f"{due_at:%Y-%m}"), key="newsletter")

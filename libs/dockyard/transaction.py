@@ -199,7 +199,7 @@ class Transaction:
         """Call `callback` once the transaction has committed. A crash can prevent that, so use it for hints."""
         self.unit.after_commit(callback)
 
-    def _start_saga(self, saga: Any, start: Callable[[], None]) -> None:
+    def start_saga(self, saga: Any, start: Callable[[], None]) -> None:
         """Call `start`. A simulated transaction records `saga` instead."""
         start()
 

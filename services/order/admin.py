@@ -136,6 +136,7 @@ def _summarise_decided(order_id: str, order: Order | OrderRow, *, was_confirmed:
         transaction_id=order_id,
         kind=order.coordination,
         status="ended",
+        state="failed" if order.coordination == NAIVE and not was_confirmed else "",  # Nothing was compensated.
         phase="ended",
         reason=f"{order.status}: {order.reason}" if order.reason else str(order.status),
         started_at=order.placed_at,

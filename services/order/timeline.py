@@ -53,7 +53,8 @@ def has_confirmation(events: Sequence[RecordedEvent]) -> bool:
 def _order_progress(order: Order, events: Sequence[RecordedEvent], now: datetime) -> _Progress:
     """Infer the progress of a checkout that has no log from its order alone."""
     if order.is_decided:
-        return _Progress("completed" if has_confirmation(events) else "compensated")
+        failed = "failed" if order.coordination == domain.NAIVE else "compensated"
+        return _Progress("completed" if has_confirmation(events) else failed)
     if now - order.updated_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):
         return _Progress("running", "a participant's response", order.updated_at)
     return _Progress("parked", f"an operator: {NAIVE_ABANDONED}", order.updated_at)

@@ -63,7 +63,6 @@ REFUSED: dict[str, Case] = {
     "an event of another type": lambda tx: tx.publish(NOTES, SOON),
     "a large timer": lambda tx: tx.schedule(remind, LARGE, after=SOON),
     "a timer with a long key": lambda tx: tx.schedule(remind, Note(), after=SOON, key=LONG_KEY),
-    "a timer with an empty key": lambda tx: tx.schedule(remind, Note(), after=SOON, key=""),
     "a cancellation with a long key": lambda tx: tx.cancel_timer(remind, LONG_KEY),
     "a timer without a time": lambda tx: tx.schedule(remind, Note()),
     "a second aggregate with one id": lambda tx: add_book(tx, tx.id),

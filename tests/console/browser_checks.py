@@ -130,15 +130,17 @@ class TestShop:
 
     def test_a_declined_card_shows_its_reason_compensation_events_and_trace(self, page: Page) -> None:
         place_order(page, card="tok_declined")
-        expect(status(page, "orchestrated")).to_have_text("rejected")
+        expect(status(page, "orchestrated")).to_have_text("compensated")
         follow(page, "Transactions")
-        page.get_by_label("State").select_option("rejected")
+        page.get_by_label("State").select_option("compensated")
         click(page, "Filter")
-        expect(page).to_have_url(re.compile("state=rejected"))
+        expect(page).to_have_url(re.compile("state=compensated"))
         expect(page.locator("#list tbody tr")).to_contain_text(["card-declined"])
         page.locator("#list a").click()
 
-        expect(page.locator("#steps .notice")).to_contain_text("Rejected at charge, in payment. card-declined")
+        expect(page.locator("#steps .notice")).to_contain_text(
+            "Compensated after a failure at charge, in payment. card-declined"
+        )
         expect(step(page, "deduct-stock").locator(".badge")).to_have_text("compensated")
         expect(step(page, "book-shipment")).to_contain_text("not run")
         expect(page.locator(".timeline")).to_contain_text("stock returned")
@@ -175,7 +177,7 @@ class TestShop:
         place_order(page, "all", zone="AQ")
 
         for mode in MODES:
-            expect(status(page, mode)).to_have_text("rejected")
+            expect(status(page, mode)).to_have_text("compensated")
         words = ["compensated", "compensated", "cancelled", "rolled back"]
         expect(page.locator(".step", has_text="payment").locator(".badge")).to_have_text(words)
         refund, release = ["Charge 49.99 EUR", "Refund 49.99 EUR"], ["Hold of 49.99 EUR, released"]
@@ -233,8 +235,8 @@ class TestShop:
         page.locator("tbody a").click()
         shop.restart("inventory")
 
-        expect(page.locator("#heading .badge")).to_have_text("rejected")
-        expect(page.locator("#steps .notice")).to_contain_text("Rejected. compensated-by-operator")
+        expect(page.locator("#heading .badge")).to_have_text("compensated")
+        expect(page.locator("#steps .notice")).to_contain_text("Compensated after a failure. compensated-by-operator")
 
     def test_an_operator_skips_a_dead_letter(self, page: Page, shop: LocalPlatform) -> None:
         with ThreadPoolExecutor() as thread:
@@ -282,7 +284,7 @@ class TestShop:
         place_order(page, "naive")
         expect(status(page, "naive")).to_have_text("completed")
         place_order(page, "naive", zone="AQ")
-        expect(status(page, "naive")).to_have_text("rejected")
+        expect(status(page, "naive")).to_have_text("failed")
         expect(page.locator("#order-naive")).to_contain_text("Nothing was compensated")
 
         click(page, "Run the audit")
@@ -388,7 +390,7 @@ def test_the_same_console_shows_the_travel_example(browser: Browser) -> None:
             expect(page.get_by_role("link", name="Playground")).to_have_count(0)
             follow(page, "Transactions")
             follow(page, trip_id)
-            expect(page.locator("#steps .notice")).to_contain_text("Rejected at book, in trips")
+            expect(page.locator("#steps .notice")).to_contain_text("Compensated after a failure at book, in trips")
             expect(page.locator(".stages > li").nth(1).locator(".badge")).to_have_text(["compensated"] * 2)
             follow(page, "Events")
             expect(page.locator("summary strong")).to_have_text(["Requested", "Rejected"])

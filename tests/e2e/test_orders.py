@@ -114,7 +114,7 @@ def test_the_timeline_shows_the_steps_of_each_service(shop: PlatformClient) -> N
         timeline = shop.get("order", f"/v1/orders/{order['order_id']}/timeline").json()
         entries = [(entry["service"], entry["description"]) for entry in timeline["entries"]]
         assert ("shipping", "book-shipment rejected: zone-not-served") in entries
-        assert (timeline["state"], timeline["waits_for"]) == ("rejected", "")
+        assert (timeline["state"], timeline["waits_for"]) == ("compensated", "")
 
     eventually(is_complete)
 

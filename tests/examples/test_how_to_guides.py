@@ -6,7 +6,6 @@ import os
 import re
 import runpy
 import shlex
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -44,7 +43,7 @@ async def framework_database(make_database: DatabaseFactory) -> str:
 def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
     with server_directory(prefer_memory=True) as directory:
         travel = copy_travel(directory)
-        saga, main = travel / "trips/saga.py", travel / "trips/main.py"
+        saga = travel / "trips/saga.py"
         # The saga must wait for the stopped participant, however slow the restarts are.
         saga.write_text(saga.read_text().replace("input=TripRequest", "input=TripRequest, outage_wait_seconds=600"))
         with run_system(System.load(travel / "dockyard.toml")) as system:
@@ -54,8 +53,9 @@ def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
             system.stop("flights")
             old_id = trips.post("/trips", json=TRIP).json()["id"]
 
-            # The mistake that the guide warns of: version 2 is deployed without version 1.
-            shutil.copy(ROOT / "examples/how_to/saga_versions.py", saga)
+            # The mistake that the guide warns of: without `since`, version 2 is deployed without version 1.
+            new_code = (ROOT / "examples/how_to/saga_versions.py").read_text()
+            saga.write_text(new_code.replace(", since=2", ""))
             system.stop("trips")
             system.restart("flights")
             environ = os.environ | system.platform.environment("trips")
@@ -73,8 +73,7 @@ def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
             assert refused.returncode == 3
             assert f"trips cannot start: {message}" in refused.stderr
 
-            code = main.read_text().replace("coordinator(booking, tcc_booking", "coordinator(*ALL_VERSIONS")
-            main.write_text(code.replace("from trips.saga import ", "from trips.saga import ALL_VERSIONS, "))
+            saga.write_text(new_code)
             system.restart("trips")
             new_ids = [trips.post("/trips", json=TRIP | {"protocol": name}).json()["id"] for name in ("saga", "tcc")]
             system.audit()

@@ -14,7 +14,7 @@ from tests.postgres_servers import server_directory
 WHEEL_VENV = ROOT / ".venv/example"
 # A pytest `-k` expression for the tests of another project. The shop's sweep covers every crash point of the framework,
 # so a few are enough there.
-FEW_CRASHES = "--crash-sample 3 -k 'not test_crash or after-commit'"
+FEW_CRASHES = "--crash-sample 3 -k 'not test_crash_ or after-commit'"
 COMMAND_TIMEOUT_SECONDS = 1800
 INTERNAL_PREFIXES = ("PYTHON", "PYTEST", "DOCKYARD_", "VIRTUAL_ENV")
 

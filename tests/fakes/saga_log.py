@@ -23,7 +23,6 @@ from dockyard.saga.log import (
     status_after,
 )
 from dockyard.saga.log_entries import CancelRequested, UndoDecided
-from dockyard.saga.run import transaction_id_of
 
 LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
@@ -93,11 +92,11 @@ class MemorySagaLog:
 
     async def pass_turns(self, turns: Collection[str] | None) -> None:
         first: dict[str | None, str] = {}
-        for saga_id in (*(key for key in self._sagas if key not in self._queued), *self._queued):
+        for saga_id in (*sorted(self._sagas.keys() - self._queued.keys()), *self._queued):
             if self._sagas[saga_id].status != ENDED:
-                first.setdefault(self._sagas[saga_id].instance.turn, transaction_id_of(saga_id))
+                first.setdefault(self._sagas[saga_id].instance.turn, saga_id)
         for saga_id, turn in list(self._queued.items()):
-            if (turns is None or turn in turns) and first[turn] == transaction_id_of(saga_id):
+            if (turns is None or turn in turns) and f"{saga_id}/".startswith(f"{first[turn]}/"):
                 del self._queued[saga_id]
 
     async def find_runnable(

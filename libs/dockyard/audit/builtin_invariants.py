@@ -26,7 +26,7 @@ SELECT_UNFINISHED_SAGAS = text(
            LATERAL (SELECT max(at) AS at FROM dockyard.saga_log WHERE saga_log.saga_id = sagas.saga_id) AS log
      WHERE status <> 'ended' AND (status <> 'waiting' OR wake_at <= now()) AND (queued_as IS NULL OR NOT EXISTS (
            SELECT FROM dockyard.sagas AS first WHERE turn = sagas.turn AND status <> 'ended' AND queued_as IS NULL
-              AND split_part(saga_id, '/', 1) <> split_part(sagas.saga_id, '/', 1)))
+              AND NOT starts_with(sagas.saga_id, saga_id || '/')))
     """
 )
 # For each transaction with several sagas, the calls of each action that the logs show as done, and how many of those

@@ -192,7 +192,7 @@ class ChoreographyTracker:
         tx.unit.defer(self._write, _Wait(transaction_id, to_safe_text(waits_for), until + WAIT_GRACE, names))
 
     def end(self, tx: Transaction, transaction_id: str, failure_code: str = "") -> None:
-        """End a choreography when `tx` commits: as rejected if there is a code, or else as completed."""
+        """End a choreography when `tx` commits: as compensated if there is a code, or else as completed."""
         tx.unit.defer(self._write, _End(transaction_id, to_safe_text(failure_code)))
 
     async def lock(self, tx: Transaction, transaction_id: str) -> None:

@@ -214,6 +214,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "history-unreadable": ProblemType(
         "This replica cannot read the history of the aggregate or saga. A newer version may have written it.", RETRY
     ),
+    "call-failed": ProblemType("A call to an outside system has failed, and will be repeated.", CHECK_OUTCOME),
     "call-parked": ProblemType("A call to an outside system keeps failing, and waits for an operator.", CHECK_OUTCOME),
     "in-doubt": ProblemType("It is not yet known whether the request took effect.", CHECK_OUTCOME),
     "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),

@@ -35,7 +35,7 @@ from dockyard.jobs.retry_rule import (
     INTERRUPTIONS_MAX,
     SUSPECT_INTERRUPTIONS,
     UNCOUNTED_SECONDS,
-    FailedAttempt,
+    AttemptFailure,
     FailureCause,
     InterruptedTooOftenError,
     Patience,
@@ -324,7 +324,7 @@ class JobQueue:
     def _note_failure(self, state: _KindState, job: Job, error: Exception) -> FailureCause:
         has_recovered = self._clock.monotonic() - state.recovered_at > RECOVERY_SECONDS
         cause = _find_cause(state.kind, error, others_succeed=has_recovered and self._has_recent_success(state))
-        attempt = FailedAttempt(cause, job.failures, job.failing_seconds, requested_wait_seconds(error))
+        attempt = AttemptFailure(cause, job.failures, job.failing_seconds, requested_wait_seconds(error))
         decision = decide_retry(state.kind.retry, Patience(UNCOUNTED_SECONDS, state.kind.park_after_seconds), attempt)
         self._failed.append(failed := _FailedJob(job, _describe(error), decision))
         if decision.counts or not job.failing_seconds:

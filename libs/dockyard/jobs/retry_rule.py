@@ -85,7 +85,7 @@ UNCOUNTED_SECONDS = {
 
 
 @dataclass(frozen=True, slots=True)
-class FailedAttempt:
+class AttemptFailure:
     """An attempt that has just failed, and the failures before it.
 
     Attributes:
@@ -110,7 +110,7 @@ class RetryDecision:
     parks: bool
 
 
-def decide_retry(policy: RetryPolicy, patience: Patience, attempt: FailedAttempt) -> RetryDecision:
+def decide_retry(policy: RetryPolicy, patience: Patience, attempt: AttemptFailure) -> RetryDecision:
     """Decide what follows a failed attempt of a job or a saga's step.
 
     The delay doubles with each attempt that counts, and is at least half the time for which the work has been failing.

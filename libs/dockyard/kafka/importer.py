@@ -22,6 +22,8 @@ from dockyard.execution.barrier import FirstAttemptVerdict
 from dockyard.execution.fingerprints import Fingerprint
 from dockyard.execution.signatures import name_of
 from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.jobs.retry_rule import InterruptedTooOftenError
+from dockyard.jobs.suspects import UNGUARDED, Suspects
 from dockyard.kafka.records import ANY_TYPE, PROBLEM, KafkaMessage, KafkaRecord, to_delivery, to_message
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
@@ -71,6 +73,7 @@ class Importer:
         self._topic_id = ""
         self._offsets: dict[str, int] = {}
         self._begun: set[str] = set()
+        self._suspects = context.get(Suspects)
         self._retry_queue = RetryQueue(context, self.group, self._apply, is_grouped=False)
         context.get(start_key_purge)
 
@@ -120,23 +123,20 @@ class Importer:
         if offset < self._offsets[stream] or delivery.type not in {*self._handlers, ANY_TYPE, PROBLEM}:
             await self.advance(partition, delivery.number)
             return
-        if stream not in self._begun:
-            # This record may have killed the previous process. A job counts its interrupted attempts.
-            async with self._moving(stream, delivery.number) as connection:
-                await self._retry_queue.add(connection, [delivery], "", interruptions=1)
-            self._begun.add(stream)
-            self._retry_queue.wake()
-            return
+        # The first record of a partition may have killed the previous process.
+        guard = UNGUARDED if stream in self._begun else self._suspects.guard
+        self._begun.add(stream)
         try:
             with process_spans(self.group, [delivery]) as (delivery,):
-                async with self._moving(stream, delivery.number) as connection:
+                async with guard(f"record {offset} of {stream}"), self._moving(stream, delivery.number) as connection:
                     if await self._retry_queue.find_blocked_subjects(connection, [delivery.subject]):
                         raise UnavailableError("blocked by an earlier deferred message with the same key")
                     after_commit = await self._apply(connection, [delivery])
         except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
             # If the offset has moved or the database is unavailable, this fails too.
             async with self._moving(stream, delivery.number) as connection:
-                await self._retry_queue.add(connection, [delivery], describe_exception(error))
+                is_final = isinstance(error, InterruptedTooOftenError)
+                await self._retry_queue.add(connection, [delivery], describe_exception(error), dead_lettered=is_final)
             after_commit = self._retry_queue.wake
         after_commit()
 

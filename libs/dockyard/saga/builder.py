@@ -221,8 +221,8 @@ class Saga(Generic[InputT]):
             many. The others are rows that wait for their turn. One that sleeps or waits for a signal does not count,
             and one that has a hold or must compensate does not wait. Defaults to 100.
         one_per_key: Instances with the same `business_key` take turns, in the order of their start, across all
-            replicas, versions and variants. One that waits or is parked keeps its turn. A later saga of the same
-            transaction shares it, and an aborted one does not wait for it. Other sagas are not affected.
+            replicas, versions and variants. One that waits or is parked keeps its turn. One whose id extends the
+            holder's, as `ID/cancel` does, shares it, and an aborted one needs none. Other sagas are not affected.
         first_step: The name under which the saga's start and its `on_failure` function appear in logs and traces.
         group_commit: Let the local steps, pivots and `on_failure` functions of many sagas share database transactions.
             See `Service.action` for what a group shares.

@@ -157,9 +157,9 @@ class Coordinator:
                 as in `f"{trip_id}/refund-2"`, and has its own effects. Repeating a start has no effect. The commit
                 fails with `ConflictError` if the id belongs to another saga, or to one with another input.
             saga_input: The value that the steps get as `run.input`.
-            business_key: What the saga is about, such as `account:42`, in up to 200 printable characters. Operators
-                find sagas by it, and those of a saga with `one_per_key=True` take turns. No erasure removes it, so it
-                must not be personal data.
+            business_key: What the saga is about, such as `account:42`, in up to 260 visible ASCII characters.
+                Operators find sagas by it, and those of a saga with `one_per_key=True` take turns. No erasure removes
+                it, so it must not be personal data.
 
         Raises:
             ValueError: If the coordinator does not have the saga, the id has another form, or a needed key is missing.
@@ -167,7 +167,7 @@ class Coordinator:
             UnavailableError: If this replica is cut off from a participant that another replica can reach.
         """
         new = NewSaga.of(self._find(saga, saga_id), saga_id, saga_input, business_key)
-        tx._start_saga(new, lambda: self._running().runtime.start(tx, new))
+        tx.start_saga(new, lambda: self._running().runtime.start(tx, new))
 
     def _find(self, saga: Saga[Any], saga_id: str) -> CompiledSaga:
         compiled = self._sagas.get((saga.name, saga.version))

@@ -372,10 +372,10 @@ class SagaPlan:
         step: Step | None = None,
     ) -> SagaRun[Any]:
         """Return what the application's functions see of an instance. Those of `step` cannot read its siblings."""
-        run: SagaRun[Any] = SagaRun(self.input_codec, self.mode, saga_id, stored_input, results, failure)
-        if step is not None and step.group:
-            run._siblings = {other.declared_name for other in self.steps if other.group == step.group}
-        return run
+        siblings = (
+            {item.declared_name for item in self.steps if item.group == step.group} if step and step.group else ()
+        )
+        return SagaRun(self.input_codec, self.mode, saga_id, stored_input, results, failure, siblings=siblings)
 
 
 def is_valid_timeout(seconds: float | None) -> bool:

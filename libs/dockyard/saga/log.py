@@ -35,7 +35,6 @@ PARKED = "parked"
 ENDED = "ended"
 # A marker that is never stored. A resumed saga is running or compensating, depending on its earlier entries.
 RESUMED = "resumed"
-BUSINESS_KEY_LENGTH_MAX = 200
 
 
 class SagaInstance(msgspec.Struct, frozen=True):
@@ -228,7 +227,8 @@ class SagaLog(Protocol):
     async def pass_turns(self, turns: Collection[str] | None, /) -> None:
         """Make the next saga of each turn runnable, unless an unfinished one has that turn. None selects all turns.
 
-        A saga with a turn is stored as queued, so its start takes no lock. The sagas of one transaction share a turn.
+        A saga with a turn is stored as queued, so its start takes no lock. It shares the turn of a saga whose id is a
+        prefix of its own, such as `ID/cancel` that of `ID`.
         """
         ...
 

@@ -102,10 +102,10 @@ class SagaStep(Generic[ResultT]):
 class StepResults:
     """The typed results of a saga's completed steps."""
 
-    def __init__(self, results: Mapping[str, Any], mode: ExecutionMode) -> None:
+    def __init__(self, results: Mapping[str, Any], mode: ExecutionMode, siblings: Collection[str] = ()) -> None:
         self._results = results
         self._mode = mode
-        self._siblings: Collection[str] = ()
+        self._siblings = siblings
 
     def __contains__(self, step: SagaStep[Any]) -> bool:
         """Return whether a step's result is known.
@@ -169,8 +169,10 @@ class SagaRun(StepResults, Generic[InputT]):
         stored_input: Any,
         results: Mapping[str, Any],
         failure: Failure | None = None,
+        *,
+        siblings: Collection[str] = (),
     ) -> None:
-        super().__init__(results, mode)
+        super().__init__(results, mode, siblings)
         self.id = transaction_id_of(saga_id)
         self.saga_id = saga_id
         self._input_codec = input_codec

@@ -33,7 +33,6 @@ from dockyard.saga.direct_start import DirectStarter
 from dockyard.saga.isolation_detector import IsolationDetector
 from dockyard.saga.local_steps import IdempotentStepRunner, LocalStepRunner
 from dockyard.saga.log import (
-    BUSINESS_KEY_LENGTH_MAX,
     ENDED,
     PARKED,
     RUNNING,
@@ -58,6 +57,7 @@ from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import current_traceparent
 from dockyard.transaction import Transaction
+from dockyard.validation import TRANSACTION_ID
 
 # The lag is the longest time since an unfinished saga changed its status.
 SAGA_BACKLOG = text(
@@ -164,10 +164,8 @@ class NewSaga(NamedTuple):
         """Check the input and the key. Raises as `Coordinator.start` does."""
         stored_input = saga.plan.input_codec.to_json(saga_input)
         _check_storable(stored_input, f"the input of saga {saga.plan.name}")
-        if not isinstance(business_key, str):
-            raise TypeError(f"business_key must be a string, not {type(business_key).__name__}")
-        if len(business_key) > BUSINESS_KEY_LENGTH_MAX or not business_key.isprintable():
-            raise InvalidRequestError(f"business_key must have at most {BUSINESS_KEY_LENGTH_MAX} printable characters")
+        if business_key:
+            TRANSACTION_ID.check("business_key", business_key)
         if saga.declaration.one_per_key and not business_key:
             raise ValueError(f"saga {saga.plan.name} has `one_per_key=True`: pass a `business_key`")
         return cls(saga, saga_id, saga_input, stored_input, business_key)

@@ -296,7 +296,7 @@ def _timeline_of_sagas(sagas: Sequence[tuple[StoredSaga, SagaPlan | None]], own:
     (oldest, _), (newest, plan) = sagas[0], sagas[-1]
     instance, state = newest.instance, fold(newest.entries)
     waits_for = _describe_wait(plan, state, list_waits(newest, state)) if plan else _describe_undeclared_wait(newest)
-    if plan and not newest.records:
+    if plan and newest.blocked_by:
         waits_for = describe_wait_since(plan, newest, state)
     return Timeline(
         transaction_id=transaction_id_of(instance.saga_id),

@@ -198,7 +198,9 @@ def _find_problem(
     if key not in declared.sagas:
         # A missing name has no version to compare with. If this release has run before, a later one added the name.
         is_older = version < max(declared_versions) if declared_versions else is_new_release
-        remedy = "Pass it to `service.coordinator` with unchanged steps until they have ended."
+        remedy = (
+            "Keep it until they have ended: give the changed steps `since` or `until`, or pass its declaration too."
+        )
         return f"{_describe(unfinished)}, but is no longer declared. {remedy}" if is_older else ""
     same_name = [other for other in all_unfinished if other.saga == name]
     # If sagas of two declarations of one version are unfinished, both must be able to start, or neither could.
@@ -208,8 +210,8 @@ def _find_problem(
     differences = "; ".join(declared.find_differences(unfinished))
     return (
         f"{_describe(unfinished)}, but is declared with other steps: {differences}."
-        f" Restore its steps, declare the changed saga with `version={next_version}`,"
-        " and pass both to `service.coordinator`."
+        f" Declare the saga with `version={next_version}`, and give the changed steps `since` or `until`,"
+        " or pass the old declaration to `service.coordinator` too."
     )
 
 

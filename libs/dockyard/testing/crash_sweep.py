@@ -73,7 +73,7 @@ def sweep(system: "RunningSystem", scenario: Scenario, sample: int | None, only:
     for number, point in enumerate(points, 1):
         system.report_progress(f"{name}: crash {number} of {len(points)}: {point}")
         try:
-            with system._crashing(*point) as has_crashed:
+            with system.crashing(*point) as has_crashed:
                 run()
             if has_crashed():
                 killed.append(str(point))
@@ -90,20 +90,20 @@ def sweep(system: "RunningSystem", scenario: Scenario, sample: int | None, only:
 
 def _record(system: "RunningSystem", run: Callable[[], None], *, strict: bool) -> list[CrashPoint]:
     system.wait_until_settled()
-    services = system._running_services()
+    services = system.running_services()
     for service in services:
-        system._arm(service, effect="record")
+        system.arm(service, effect="record")
     try:
         run()
     finally:
-        passed = {service: system._arm(service) for service in services}
+        passed = {service: system.arm(service) for service in services}
     system.audit(allow_warnings=not strict)
     return [point for service, names in passed.items() for point in list_points(service, names)]
 
 
 def _describe_timelines(system: "RunningSystem") -> Iterator[str]:
     """Yield the timeline of the transaction that each coordinator has started last."""
-    for service in system._running_services():
+    for service in system.running_services():
         admin = system.http(service, admin=True)
         for latest in admin.get("/v1/transactions/latest").json().get("transactions", ()):
             yield f"The timeline of {latest['transaction_id']}, which is {latest['state']}:"

@@ -22,7 +22,7 @@ NEXT_DEADLINE = """
 """
 LAST_POLL = "SELECT max(scheduled_at) - now() FROM dockyard.jobs WHERE kind LIKE 'call:%'"
 END_ATTEMPTS = """
-    UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0;
+    WITH calls AS (UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0)
     UPDATE dockyard.jobs SET due_at = now() WHERE open_attempts > 0 AND due_at > now()
 """
 SET_OFFSET = "WITH old AS (DELETE FROM dockyard.time_offset) INSERT INTO dockyard.time_offset VALUES ($1)"

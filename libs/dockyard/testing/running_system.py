@@ -193,7 +193,7 @@ class RunningSystem:
         Raises:
             TimeoutError: If the system does not settle, or more than 5,000 deadlines pass one after another.
         """
-        clients = [self.http(service, admin=True) for service in self._running_services()]
+        clients = [self.http(service, admin=True) for service in self.running_services()]
 
         def announce() -> None:
             for client in clients:
@@ -267,7 +267,7 @@ class RunningSystem:
         """
         if audit:
             self.wait_until_settled()  # Otherwise the work of an earlier test could reach the point.
-        with self._crashing(service, point) as has_crashed:
+        with self.crashing(service, point) as has_crashed:
             yield
             if audit:
                 self.wait_until_settled()
@@ -277,7 +277,7 @@ class RunningSystem:
             self.audit()
 
     @contextmanager
-    def _crashing(self, service: str, point: str, times: int = 1) -> Iterator[Callable[[], bool]]:
+    def crashing(self, service: str, point: str, times: int = 1) -> Iterator[Callable[[], bool]]:
         """Arm a service during the block, and yield a function that tells whether it has crashed."""
         self.platform.wait_ready(self._check_name(service), timeout_seconds=TIMEOUT_SECONDS)
         restarts = self.platform.process_state(service).restarts
@@ -285,15 +285,16 @@ class RunningSystem:
         def has_crashed() -> bool:
             return self.platform.process_state(service).restarts > restarts
 
-        self._arm(service, names=point, times=times)
+        self.arm(service, names=point, times=times)
         with self._ending_attempts(service, has_crashed):
             try:
                 yield has_crashed
             finally:
-                self._arm(service)  # Only a live process responds, so `has_crashed` is final afterwards.
+                self.arm(service)  # Only a live process responds, so `has_crashed` is final afterwards.
         self.platform.wait_ready(service, timeout_seconds=TIMEOUT_SECONDS)
 
-    def _running_services(self) -> list[str]:
+    def running_services(self) -> list[str]:
+        """Return the names of the services that `stop` has not stopped."""
         names = self._description.standalone_names
         return [service for service in names if self.platform.process_state(service).phase != "stopped"]
 
@@ -327,7 +328,8 @@ class RunningSystem:
 
         return replace(invariant, check=check)
 
-    def _arm(self, service: str, **parameters: str | int) -> list[str]:
+    def arm(self, service: str, **parameters: str | int) -> list[str]:
+        """Call a service's failpoint route, and return what it has recorded. Without parameters, this disarms it."""
         response = self.http(service, admin=True).put(FAILPOINT_PATH, params=parameters)
         if response.is_error:
             pytest.fail(f"{service}: {response.json()['detail']}")

@@ -156,7 +156,8 @@ class SimulatedTransaction(Transaction):
         """Call `callback` if the function returns."""
         self.callbacks.append(callback)
 
-    def _start_saga(self, saga: NewSaga, start: Callable[[], None]) -> None:
+    def start_saga(self, saga: NewSaga, start: Callable[[], None]) -> None:
+        """Record a new saga, unless its id is in use."""
         first = self.store.sagas.setdefault(saga.saga_id, saga)
         if (first.saga.plan.name, first.stored_input) != (saga.saga.plan.name, saga.stored_input):
             raise id_reused_error(saga.saga_id, first.saga.plan.name)

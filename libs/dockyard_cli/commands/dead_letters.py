@@ -159,7 +159,7 @@ def timers(
     limit: Annotated[int, typer.Option(help="Maximum number of timers per service.")] = 50,
     as_json: JsonOption = False,
 ) -> None:
-    """List the services' timers and the next run of each schedule, the earliest first.
+    """List the services' timers and schedules, the earliest first.
 
     `dockyard dead-letters` retries or skips a timer that has become a dead letter.
     """

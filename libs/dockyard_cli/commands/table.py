@@ -42,7 +42,9 @@ BUILTIN_COMMANDS = {
         ),
         CliCommand("logs", f"{_PACKAGE}.logs", "Show or follow the logs of the local services."),
         CliCommand("trace", f"{_PACKAGE}.trace", "Show a transaction's distributed trace."),
-        CliCommand("timers", f"{_PACKAGE}.dead_letters", "List the services' timers, the earliest first."),
+        CliCommand(
+            "timers", f"{_PACKAGE}.dead_letters", "List the services' timers and schedules, the earliest first."
+        ),
         CliCommand("audit", f"{_PACKAGE}.audit", "Check that the services' databases agree with each other."),
         CliCommand(
             "asyncapi", f"{_PACKAGE}.asyncapi", "Print the system's topics and events as an AsyncAPI 3 document."

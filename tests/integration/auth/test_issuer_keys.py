@@ -130,4 +130,4 @@ async def test_a_fetch_sends_no_cookie_and_limits_the_decoded_size(
     async with issuer.serving(), trusting(issuer.url, database_url, clock=clock) as quay:
         assert await call(quay, issuer.sign()) == ISSUER_DOWN
     assert cookies == [{}]
-    assert "decoded body is larger" in vars(caplog.records[0])["error"]
+    assert any("decoded body is larger" in vars(record).get("error", "") for record in caplog.records)

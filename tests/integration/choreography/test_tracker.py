@@ -123,7 +123,7 @@ async def test_a_wait_times_out_and_a_late_success_does_not_revive_it(trips: Run
     timeline = await get(trips, f"{stay_id}/timeline")
     assert [entry["description"] for entry in timeline["entries"] if entry["service"] == "trips"] == [
         *("stay started", "received RoomPending", "stay aborted", "received RoomPending", "received RoomReserved"),
-        *("received RoomReleased", "stay ended: rejected"),
+        *("received RoomReleased", "stay ended: compensated"),
     ]
 
 
@@ -167,7 +167,7 @@ async def test_an_operator_aborts_a_wait_and_closes_it_after_the_participant_is_
     await advance(trips, timedelta(minutes=5))
     assert await state(trips, stay_id) == "parked"
     closed = await act("close", evidence="ticket 7")
-    assert (closed["transaction"]["state"], closed["action"]["records"]) == ("rejected", "hotels has nothing")
+    assert (closed["transaction"]["state"], closed["action"]["records"]) == ("compensated", "hotels has nothing")
     async with service.transaction() as tx:
         assert not await stays.abort(tx, stay_id, "cancelled", "too late")
         with pytest.raises(NotFoundError):

@@ -49,7 +49,7 @@ async def test_ended_sagas_are_listed_newest_first_with_their_failure(trips: Tri
         page = await trips.get(newest_first=True, **query)
         return [(item["transaction_id"], item["failure"]) for item in page["transactions"]]
 
-    assert await listed(state="rejected") == [(failed, "sold-out: no room is free")]
+    assert await listed(state="compensated") == [(failed, "sold-out: no room is free")]
     assert await listed(state="completed") == [(tcc, ""), (completed, "")]
     assert await listed(state="all", kind="book-trip-tcc") == [(tcc, "")]
     token = (await trips.get(state="all", newest_first=True, page_size=1))["next_page_token"]
@@ -73,7 +73,7 @@ async def test_timeline_reports_the_progress_of_each_step(trips: Trips, hotels: 
     assert stuck["problem"] == f"hotels reports an error, {stuck['attempts']} attempts"
     await trips.act("retry", trip_id)
     await trips.wait(trip_id)
-    assert (await trips.get(f"/{trip_id}"))["transaction"]["state"] == "rejected"
+    assert (await trips.get(f"/{trip_id}"))["transaction"]["state"] == "compensated"
     assert [*(await progress(trip_id)).values()][:2] == [("done", "done"), ("failed", "done")]
 
     booked = await trips.run("completed")

@@ -179,7 +179,11 @@ async def test_sagas_with_one_key_take_turns_in_order_across_replicas(url: str) 
     async with running(first.service, url), running(second.service, url):
         for number in range(20):
             await (first, second)[number % 2].start(str(number))
-        await asyncio.gather(*((first, second)[number % 2].start(f"x{number}") for number in range(20)))
+        batch_id = first.service.context.ids.new("batch")
+        starts = (
+            (first, second)[number % 2].start(f"x{number}", saga_id=f"{batch_id}/{number}") for number in range(20)
+        )
+        await asyncio.gather(*starts)
         await wait_until_settled({"bank": url}, WAIT_TIMEOUT_SECONDS)
     assert (len(events), events[::2], events[:40:2]) == (80, events[1::2], [str(number) for number in range(20)])
 
@@ -213,7 +217,7 @@ async def test_a_turn_that_no_replica_has_passed_on_is_found(url: str) -> None:
     bank = Bank([])
     async with run_service(bank.service, url):
         saga_id = await bank.start("a")
-        for key, error in (("", ValueError), ("a\n", InvalidRequestError), ("a" * 201, InvalidRequestError)):
+        for key, error in (("", ValueError), ("a\n", InvalidRequestError), ("a" * 300, InvalidRequestError)):
             with pytest.raises(error, match="business_key"):
                 await bank.sagas.run(bank.saga, Payout(name="a"), business_key=key)
     async with running(bank.service, url):

@@ -172,7 +172,7 @@ async def test_unknown_outcome_is_resolved_and_its_result_is_compensated(agency:
     await agency.act("retry", trip_id)
 
     assert await agency.until_ended(trip_id) == "compensated"
-    assert (len(airline.tickets), airline.refunds) == (1, [(1, "in-doubt")])
+    assert (len(airline.tickets), airline.refunds) == (1, [(1, "internal")])
     assert [call.is_retry for call, _ in airline.calls] == [False] + [True] * (len(airline.calls) - 1)
     assert {body for _, body in airline.calls} == {"P-123 20"}
 
@@ -393,7 +393,7 @@ async def test_saga_that_began_without_records_needs_the_idempotent_form(setting
     async with service.running(settings, background_tasks=False), service.transaction() as tx:
         sagas.start(tx, saga, trip_id := tx.new_id("trip"), TripRequest())
 
-    with pytest.raises(StartupError, match=r"step buy .*`idempotent=True`.*declare the changed saga with `version=2`"):
+    with pytest.raises(StartupError, match=r"step buy .*`idempotent=True`.*Declare the saga with `version=2`"):
         async with release_with_one_step(idempotent=False)[0].running(settings):
             pass
 

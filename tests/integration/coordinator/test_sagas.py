@@ -107,7 +107,7 @@ async def test_rejection_compensates_in_reverse_order_and_then_reports_the_failu
     assert trips.room not in status
 
 
-@pytest.mark.parametrize(("error", "code"), [(FULL, "hotel-full"), (ValueError("a bug"), "in-doubt")])
+@pytest.mark.parametrize(("error", "code"), [(FULL, "hotel-full"), (ValueError("a bug"), "internal")])
 async def test_failed_local_step_leaves_no_write_and_is_not_compensated(
     trips: Trips, error: Exception, code: str
 ) -> None:

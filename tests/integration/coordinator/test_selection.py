@@ -82,7 +82,7 @@ async def test_takeover_uses_the_stored_items_and_compensates_all_that_may_have_
     async with Loans(declare_stays(lambda run: [RoomRequest(9)])[0]).running(settings) as second:
         assert (await second.wait(loan_id)).state == "compensated"
         stored = await second.query("SELECT entry FROM dockyard.saga_log WHERE entry->>'type' = 'ItemsDecided'")
-        assert (await second.sagas.timeline(loan_id)).state == "rejected"
+        assert (await second.sagas.timeline(loan_id)).state == "compensated"
 
     assert {command.step for command in hotels.commands} == {f"reserve-room:{key}" for key in (1, 2, 3)}
     assert hotels.effects[loan_id] == {}

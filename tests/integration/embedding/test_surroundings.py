@@ -137,6 +137,7 @@ async def test_the_service_starts_with_its_lease_and_keeps_out_of_the_log_of_the
     caplog.set_level(logging.INFO)
     loggers, port = [logging.getLogger("uvicorn.error"), logging.getLogger("uvicorn.access")], free_port()
     for logger in loggers:
+        caplog.set_level(logging.INFO, logger.name)  # An earlier test in this process may have raised it.
         logger.addHandler(caplog.handler)
 
     async with service.lifespan(FastAPI(), database_url=url, migrate=True, admin_http_port=port, **AUTH_SETTINGS):

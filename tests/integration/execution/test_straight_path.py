@@ -263,7 +263,7 @@ async def test_plans_that_are_cached_for_small_tables_read_no_whole_index(hotels
         async with pool.connect() as first, pool.connect() as second:
             plans = "\n".join([await explain_prepared(first), await explain_prepared(second)])
     assert "external_calls_pkey" in plans
-    assert re.findall(r"Index.*Scan.*\n(?!\s*Index Cond: \(+(?:transaction_id|saga_id|saga|id) =)", plans) == []
+    assert re.findall(r"Index.*Scan.*\n(?!\s*Index Cond: \(+(?:transaction_id|saga_id|saga|id|turn) =)", plans) == []
 
 
 async def explain_prepared(connection: Any) -> str:

@@ -5,12 +5,10 @@ from dataclasses import dataclass
 
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from dockyard import RejectedError, RetryPolicy, Saga, SagaRun, Transaction, UnavailableError
+from dockyard import RejectedError, Saga, SagaRun, Transaction
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-STOCK_DDL = "CREATE TABLE stock (sku text PRIMARY KEY, on_hand integer NOT NULL, locked_by text)"
-# The attempts outlast the longest wait of a test.
-PATIENT_RETRY = RetryPolicy(attempts_max=1000, first_delay_seconds=0.1, delay_seconds_max=0.1)
+STOCK_DDL = "CREATE TABLE stock (sku text PRIMARY KEY, on_hand integer NOT NULL)"
 
 
 class Base(DeclarativeBase):
@@ -21,7 +19,6 @@ class Stock(Base):
     __tablename__ = "stock"
     sku: Mapped[str] = mapped_column(primary_key=True)
     on_hand: Mapped[int]
-    locked_by: Mapped[str | None]
 
 
 @dataclass(frozen=True)
@@ -92,27 +89,16 @@ def commutative_checkout(book_shipment: BookShipment) -> Saga[Order]:
 
 def locking_checkout(book_shipment: BookShipment) -> Saga[Order]:
     """Declare the restoring checkout with a semantic lock, which keeps other sagas away until the outcome is known."""
-    saga = Saga("locking", input=Order, retry=PATIENT_RETRY)
+    saga = Saga("locking", input=Order, one_per_key=True)
 
     @saga.local()
     async def deduct(tx: Transaction, run: Run) -> Before:
-        stock = await select_for_update(tx)
-        if stock.locked_by:
-            # Not a rejection, so the coordinator retries the step.
-            raise UnavailableError(f"{stock.sku} is locked by {stock.locked_by}", code="stock-locked")
-        stock.locked_by = run.id
-        return take(stock, run.input.quantity)
+        return take(await select_for_update(tx), run.input.quantity)
 
     @deduct.compensate
     async def restore(tx: Transaction, run: Run, before: Before) -> None:
         stock = await select_for_update(tx)
-        stock.on_hand, stock.locked_by = before.on_hand, None
+        stock.on_hand = before.on_hand
 
     add_shipping_step(saga, book_shipment)
-
-    @saga.pivot
-    async def unlock(tx: Transaction, run: Run) -> None:
-        stock = await select_for_update(tx)
-        stock.locked_by = None
-
     return saga

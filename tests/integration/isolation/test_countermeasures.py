@@ -22,10 +22,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 Checkout = Callable[[BookShipment], Saga[Order]]
 
-HAS_ENDED_OR_FOUND_THE_LOCK = """
-    SELECT 1 FROM dockyard.sagas WHERE saga_id = $1 AND status = 'ended'
-     UNION ALL
-    SELECT 1 FROM dockyard.saga_log WHERE saga_id = $1 AND entry->>'message' LIKE '%is locked by%'
+HAS_ENDED_OR_IS_QUEUED = """
+    SELECT 1 FROM dockyard.sagas WHERE saga_id = $1 AND (status = 'ended' OR queued_as IS NOT NULL)
 """
 
 
@@ -50,7 +48,7 @@ async def interleave(url: str, checkout: Checkout, *, on_hand: int, a: int, b: i
     async def start(order: Order) -> str:
         async with service.transaction() as tx:
             saga_id = tx.new_id("order")
-            sagas.start(tx, saga, saga_id, order)
+            sagas.start(tx, saga, saga_id, order, business_key="product:lamp")
         return saga_id
 
     async def wait(saga_id: str) -> str:
@@ -62,12 +60,11 @@ async def interleave(url: str, checkout: Checkout, *, on_hand: int, a: int, b: i
         order_a = await start(Order("A", a))
         await asyncio.wait_for(a_has_deducted.wait(), WAIT_TIMEOUT_SECONDS)
         order_b = await start(Order("B", b))
-        await until(lambda: rows(url, HAS_ENDED_OR_FOUND_THE_LOCK, order_b))
+        await until(lambda: rows(url, HAS_ENDED_OR_IS_QUEUED, order_b))
         gate.set()
         assert await wait(order_a) == "no-capacity"
         outcome_of_b = await wait(order_b)
-    [(on_hand, locked_by)] = await rows(url, "SELECT on_hand, locked_by FROM stock")
-    assert locked_by is None
+    [(on_hand,)] = await rows(url, "SELECT on_hand FROM stock")
     return Outcome(outcome_of_b, on_hand)
 
 

@@ -132,7 +132,7 @@ async def test_ended_choreographies_are_listed_by_outcome(operator: Operator) ->
             (step["status"], step["compensation"]) for step in (await operator.get(f"/{order_id}/timeline"))["steps"]
         ]
 
-    assert [await listed(state) for state in ("completed", "rejected")] == [[confirmed], [rejected]]
+    assert [await listed(state) for state in ("completed", "compensated")] == [[confirmed], [rejected]]
     assert (await listed("all"), await listed("all", NAIVE)) == ([running, rejected, confirmed], [])
     assert (await steps(running))[:3] == [("done", None), ("running", None), ("waiting", None)]
     assert (await steps(rejected))[:2] == [("done", "done"), ("unknown", None)]
@@ -150,7 +150,7 @@ async def test_a_choreography_stays_completed_when_its_order_is_cancelled_later(
 
     (listed,) = (await operator.get(state="completed", kind=CHOREOGRAPHED))["transactions"]
     assert listed["state"] == (await operator.get(f"/{order_id}"))["transaction"]["state"] == "completed"
-    assert (await operator.get(state="rejected"))["transactions"] == []
+    assert (await operator.get(state="compensated"))["transactions"] == []
 
 
 async def test_aggregate_history_has_the_state_after_each_event_and_needs_its_own_scope(operator: Operator) -> None:
@@ -239,7 +239,7 @@ async def test_naive_checkout_can_only_be_closed_once_it_is_abandoned(operator: 
     assert (await operator.progress(order_id))[0] == "parked"
     assert await operator.act("compensate", order_id) == "no-coordinator"
     assert await operator.act("close", order_id, evidence="ticket 7") == "closed-rejected"
-    assert await operator.progress(order_id) == ("rejected", "")
+    assert await operator.progress(order_id) == ("failed", "")
 
 
 async def test_participants_keep_their_records_of_unfinished_checkouts(operator: Operator) -> None:
@@ -266,7 +266,7 @@ async def test_timeline_follows_a_choreography_until_it_is_purged(operator: Oper
     await orders.cancel(order_id)
     assert await operator.progress(order_id) == ("compensating", "the next event after CheckoutAborted")
     await consume(orders, stock_returned(order_id))
-    assert await operator.progress(order_id) == ("rejected", "")
+    assert await operator.progress(order_id) == ("compensated", "")
     assert set(await operator.descriptions(order_id)) == {
         *("published OrderPlaced", "received StockDeducted", "CancelRequested"),
         *("published CheckoutAborted", "received StockReturned", "OrderCancelled"),
@@ -286,7 +286,7 @@ async def test_order_that_was_rejected_at_once_has_no_purged_records(operator: O
     order_id = await operator.orders.place(ORCHESTRATED, "unknown")
 
     assert await operator.descriptions(order_id) == ["OrderPlaced", "OrderRejected"]
-    assert await operator.progress(order_id) == ("rejected", "")
+    assert await operator.progress(order_id) == ("compensated", "")
 
 
 async def test_public_timeline_is_the_same_over_rest_and_grpc(operator: Operator) -> None:

@@ -30,7 +30,7 @@ def test_only_the_names_and_notes_of_operators_are_hidden() -> None:
     entries += (TimelineEntry(events[0].at, "order", "review signalled by olga", detail="accepted; see grace's order"),)
     resolved = "outside call for undo of charge resolved as took-effect by "
     entries += (TimelineEntry(events[0].at, "payment", f"{resolved}olga", detail="see grace's order"),)
-    timeline = Timeline(transaction_id="ord_1", trace_id="", kind="checkout", state="closed", entries=entries)
+    timeline = Timeline(transaction_id="ord_1", trace_id="", kind="checkout", state="forced", entries=entries)
 
     assert [(entry.description, entry.detail) for entry in hide_internal_details(timeline).entries] == [
         ("charge rejected: card-declined", "declined by the issuer"),

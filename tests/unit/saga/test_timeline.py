@@ -163,8 +163,8 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
             "running",
             "confirm (attempt 1) since 2026-03-01T12:00:04.000+00:00: closed",
         ),
-        ((*HELD, Ended("compensated")), "rejected", ""),
-        ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "cannot be fixed")), "closed", ""),
+        ((*HELD, Ended("compensated")), "compensated", ""),
+        ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "cannot be fixed")), "forced", ""),
     ],
 )
 def test_timeline_describes_the_state_and_the_current_wait(

@@ -606,11 +606,11 @@ COORDINATORS = (
     "CREATE INDEX sagas_by_business_key ON dockyard.sagas (business_key, saga_id) WHERE business_key <> ''",
     "CREATE SEQUENCE dockyard.saga_queue",
     """
-    CREATE INDEX sagas_by_turn ON dockyard.sagas (turn, queued_as NULLS FIRST)
+    CREATE INDEX sagas_by_turn ON dockyard.sagas (turn, queued_as NULLS FIRST, saga_id)
      WHERE turn IS NOT NULL AND status <> 'ended'
     """,
-    # Gives each turn to the transaction of its first unfinished saga. VOLATILE makes the update see what the previous
-    # holder of the lock has written. A saga whose row is locked keeps its place, and gets its turn later.
+    # Gives each turn to its first unfinished saga, and to those whose ids extend that one's. VOLATILE makes the update
+    # see what the previous holder of the lock has written. A saga whose row is locked keeps its place.
     """
     CREATE FUNCTION dockyard.pass_saga_turns(turns text[]) RETURNS void LANGUAGE plpgsql VOLATILE AS $$
     BEGIN
@@ -622,12 +622,15 @@ COORDINATORS = (
         UPDATE dockyard.sagas SET queued_as = NULL, woke_at = now(), updated_at = now()
          WHERE saga_id = ANY(ARRAY(
             SELECT queued.saga_id FROM unnest(turns) AS wanted, LATERAL (
-                SELECT split_part(saga_id, '/', 1) AS id FROM dockyard.sagas
-                 WHERE turn = wanted COLLATE "C" AND status <> 'ended' ORDER BY queued_as NULLS FIRST LIMIT 1) AS first,
+                SELECT saga_id AS id FROM dockyard.sagas
+                 WHERE turn = wanted COLLATE "C" AND status <> 'ended'
+                 ORDER BY queued_as NULLS FIRST, saga_id LIMIT 1) AS first,
             LATERAL (
                 SELECT saga_id FROM dockyard.sagas
-                 WHERE saga_id >= first.id AND saga_id < first.id || '0' AND queued_as IS NOT NULL
-                   AND turn || '' = wanted COLLATE "C" FOR NO KEY UPDATE SKIP LOCKED) AS queued));
+                 WHERE saga_id >= first.id AND saga_id < first.id || '0'
+                   AND starts_with(saga_id || '/', first.id || '/')
+                   AND queued_as IS NOT NULL AND turn || '' = wanted COLLATE "C"
+                   FOR NO KEY UPDATE SKIP LOCKED) AS queued));
     END
     $$
     """,

@@ -24,7 +24,6 @@ from dockyard.saga.admin.types import (
     Timeline,
     VersionList,
 )
-from dockyard.saga.log import BUSINESS_KEY_LENGTH_MAX
 from dockyard.validation import JUSTIFICATION, KEYWORD, TRANSACTION_ID
 
 TransactionId = Annotated[
@@ -48,9 +47,7 @@ StateFilter = Annotated[
 ]
 KindFilter = Annotated[str, TRANSACTION_ID.optional, Query(description="Filter by kind, such as a saga's name.")]
 PrefixFilter = Annotated[str, TRANSACTION_ID.optional, Query(description="Filter by the start of the id.")]
-KeyFilter = Annotated[
-    str, Query(description="Filter by business key.", max_length=BUSINESS_KEY_LENGTH_MAX, pattern=r"^[^\x00-\x1f]*$")
-]
+KeyFilter = Annotated[str, TRANSACTION_ID.optional, Query(description="Filter by business key.")]
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 

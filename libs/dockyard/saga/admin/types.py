@@ -24,7 +24,7 @@ class DistributedTransactionSummary:
         status: `waiting` means that a saga waits for a signal, a time or a pending action. `parked` means that the
             transaction waits for an operator.
         state: The status, or once the transaction has ended `completed`, `compensated` or, if an operator has
-            closed it, `forced`. If it is empty, the framework derives it from `failure`.
+            closed a saga, `forced`. If it is empty, the framework derives it from `failure`.
         phase: The status in more detail, such as `parked-compensating`.
         reason: The reason for parking the transaction, or its outcome if it has ended.
         waits_for: What an unfinished transaction is waiting for.

@@ -31,7 +31,8 @@ service.publishes(TASKS)
 
 async def work(session: AsyncSession, task: Task) -> None:
     """Take longer if the task is good, so that it is interrupted whenever it runs beside the bad one."""
-    await asyncio.sleep(0.1 if task.name.endswith("bad") else 0.3)
+    for _ in range(1 if task.name.endswith("bad") else 3):
+        await asyncio.sleep(0.1)
     if task.name.endswith("bad"):
         kill_process()
     await session.execute(insert(DONE).values(name=task.name))
