@@ -175,23 +175,25 @@ def _parse_model(model: pydantic.TypeAdapter[Any], data: bytes) -> Any:
 
 
 def _find_models(value: Any, path: str = "") -> Iterator[tuple[str, pydantic.BaseModel]]:
+    """Yield the Pydantic models in a value. A path has the rank of a dict's key, because the key may be sensitive."""
     if isinstance(value, pydantic.BaseModel):
         yield path, value
-    for key, item in (_parts(value) or {}).items():
+    parts = _parts(value) or {}
+    if isinstance(value, Mapping):
+        parts = dict(enumerate(parts[key] for key in sorted(parts, key=str)))
+    for key, item in parts.items():
         if type(item) not in PLAIN_TYPES:
             yield from _find_models(item, f"{path}/{key}")
 
 
 def _add_unset(data: bytes, value: object) -> bytes:
     """Add the names of the unset fields to a JSON object, by the path of their model. Their values stay in it."""
-    unset = {
-        path: sorted(type(model).model_fields.keys() - model.model_fields_set) for path, model in _find_models(value)
-    }
-    if not (any(unset.values()) and data.startswith(b'{"')):
+    names = ((path, type(model).model_fields.keys() - model.model_fields_set) for path, model in _find_models(value))
+    if not (unset := {path: sorted(fields) for path, fields in names if fields}) or data == b"{}":
         return data
-    return (
-        msgspec.json.encode({UNSET_KEY: {path: names for path, names in unset.items() if names}})[:-1] + b"," + data[1:]
-    )
+    if not data.startswith(b"{"):
+        raise TypeError(f"{type(value).__name__} would lose which fields are set: put its items in a field of a model")
+    return msgspec.json.encode({UNSET_KEY: unset})[:-1] + b"," + data[1:]
 
 
 def _split_unset(data: bytes) -> tuple[bytes, Mapping[str, list[str]]]:

@@ -70,6 +70,7 @@ REFUSED: dict[str, Case] = {
     "a missing aggregate": lambda tx: tx.load(Book, "missing"),
     "a wrong version": lambda tx: tx.load(Book, tx.id, expected_version=2),
     "two sagas with one id": lambda tx: start_children(tx, Note("a"), Note("b")),
+    "one saga with two keys": lambda tx: [start_children(tx, Note(), key=key) for key in "ab"],
     "a saga without its key": lambda tx: start_children(tx, Note(), key=""),
     "a saga with a NUL character": lambda tx: start_children(tx, Note("\0")),
 }

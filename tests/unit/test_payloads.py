@@ -227,3 +227,19 @@ def test_data_of_another_release_can_wait_but_malformed_data_cannot(payload_type
         Codec(payload_type).receive(b'{"day": "tomorrow"}')
     with pytest.raises(InvalidRequestError):
         Codec(payload_type).receive(b"{")
+
+
+class Preferences(pydantic.BaseModel):
+    language: str = "en"
+    is_muted: bool = False
+
+
+def test_unset_fields_are_kept_without_the_keys_of_a_dict_or_refused() -> None:
+    by_address = pydantic.RootModel[dict[str, Preferences]]
+    codec, changes = Codec(by_address, keeps_unset=True), {"bob@example.com": {}, "ada@example.com": {"language": "en"}}
+    stored = codec.to_json(by_address.model_validate(changes))
+    assert "example.com" not in str(stored["$dockyard.unset"])
+    assert codec.from_json(dict(sorted(stored.items()))).model_dump(exclude_unset=True) == changes
+    as_list = pydantic.RootModel[list[Preferences]]
+    with pytest.raises(TypeError, match="would lose which fields are set"):
+        Codec(as_list, keeps_unset=True).encode(as_list([Preferences()]))

@@ -106,7 +106,8 @@ CLAIM = text(
 RECORD_FAILURES = text(
     f"""
     UPDATE dockyard.jobs
-       SET open_attempts = 0, parked = parks, error = failed.error, due_at = now() + delay_seconds * interval '1 s',
+       SET open_attempts = 0, parked = parks OR parked, due_at = now() + delay_seconds * interval '1 s',
+           error = CASE WHEN parked THEN jobs.error ELSE failed.error END,
            failures = CASE failed.error WHEN '' THEN 0 ELSE failures + counts::int END,
            failing_since = CASE WHEN failed.error <> '' THEN coalesce(failing_since, now()) END,
            scheduled_at = CASE failed.error WHEN '' THEN now() + delay_seconds * interval '1 s' ELSE scheduled_at END
@@ -149,6 +150,10 @@ JOBS_BACKLOG = text(
 )
 
 log = get_logger(__name__)
+
+
+class UncountedError(InDoubtError):
+    """An error for an attempt that never counts, because something else limits how long its job is retried."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -393,6 +398,8 @@ def _find_cause(kind: JobKind, error: Exception, *, others_succeed: bool) -> Fai
     transient = as_transient(error, uses_sockets=not kind.is_transactional)
     if isinstance(error, InterruptedTooOftenError | NotRepeatableError):
         return FailureCause.FINAL
+    if isinstance(error, UncountedError):
+        return FailureCause.OUTAGE
     if transient is None or isinstance(transient, HandlerTimeoutError | ManualActionRequiredError):
         return FailureCause.OWN
     if transient.code == UnknownContractError.default_code:

@@ -365,7 +365,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         ge=0,
         le=86_400,
         description="How long a call to an outside system, or the end of an expired hold, may fail before it is parked."
-        " During an outage, a call is parked only when its idempotency key expires.",
+        " During an outage, a call is parked only if its idempotency key expires.",
     )
 
     # Coordinators.

@@ -184,8 +184,14 @@ def _step_action(coordinator: str, prefix: str, step: Step) -> Action[None, Any]
 
 
 def check_waits(declaration: Declaration, variant: Variant) -> None:
-    """Raise `InvalidSagaDefinitionError` if a variant would wait while it has locks, or for longer than its holds."""
+    """Raise `InvalidSagaDefinitionError` if a variant would skip a hold, wait with locks, or outlast its holds."""
     steps = list(declaration.steps.values())
+    continued = [step.name for step in steps if step.resource and step.continues_if_rejected]
+    if continued and variant.mode is not ExecutionMode.IMMEDIATE:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} confirms all of its holds or none: remove `continue_if_rejected` from {continued[0]},"
+            " or run it as a saga"
+        )
     waits = [(step, step.do) for step in steps if isinstance(step.do, WaitActivity)]
     if waits and variant.mode is ExecutionMode.PREPARE:
         raise InvalidSagaDefinitionError(
@@ -213,11 +219,6 @@ def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]
     if variant.mode is not ExecutionMode.IMMEDIATE and not held:
         raise InvalidSagaDefinitionError(
             f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
-        )
-    if continued := [step.name for step in held if step.continues_if_rejected]:
-        raise InvalidSagaDefinitionError(
-            f"saga {variant.name} confirms all of its holds or none: remove `continue_if_rejected` from {continued[0]},"
-            " or run it as a saga"
         )
     name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
     yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)

@@ -182,7 +182,7 @@ class Coordinator:
 
         The decision and the saga's `on_abort` function commit with `tx`. The pivot cannot commit at the same time. A
         waiting saga stops waiting at once. A parked saga compensates only after an operator has resumed it. A saga
-        whose first step is a pivot in another system can never be aborted, not even while it waits for its turn.
+        whose first step is a pivot in another system can be aborted only while it waits for its business key.
 
         Args:
             tx: The transaction that records the decision. It locks the saga until it ends.

@@ -71,7 +71,8 @@ class DirectStarter:
         """
         request, operation, is_replay = _StartRequest(instance), _operation_of(saga), False
         if key is not None:
-            fingerprint = with_http_digest(fingerprint_of(content, declared=saga.plan.input_codec.type), key, operation)
+            digests = fingerprint_of(content, instance.business_key.encode(), saga.plan.input_codec.type)
+            fingerprint = with_http_digest(digests, key, operation)
             key = callers_key(key)
             request = _StartRequest(
                 instance, TRANSACTION_ID.check("key", key_transaction_id(key)), operation, fingerprint

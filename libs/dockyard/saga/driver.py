@@ -44,6 +44,7 @@ from dockyard.saga.log_entries import (
 )
 from dockyard.saga.selection import apply_saga_id, apply_selections
 from dockyard.saga.state_machine import (
+    AttemptEntry,
     DoStepInstruction,
     ExecutorInstruction,
     SagaPhase,
@@ -207,7 +208,7 @@ class SagaDriver:
             self._may_have_crashed = True
 
     def _guard(self, step: str) -> AbstractAsyncContextManager[object]:
-        """Count a crash during an attempt that follows a takeover. An operator's action starts a new count."""
+        """Count a crash after a takeover, until a result is durable. An operator's action starts a new count."""
         if not self._may_have_crashed:
             return nullcontext()
         repairs = sum(isinstance(record.entry, Resumed | Skipped) for record in self._records)
@@ -249,7 +250,7 @@ class SagaDriver:
         async with guard:
             with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
                 entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
-        self._may_have_crashed = False
+        self._may_have_crashed &= not isinstance(entry, StepFailed | UndoFailed)
         self._pause(entry)
         entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
         if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
@@ -287,6 +288,7 @@ class SagaDriver:
             request = LogAppendRequest(self._instance.saga_id, records, self._token, decision is not None, urgent)
             if (abort := await self._context.writer.append(request)) is None:
                 self._saved_count += len(records)
+                self._may_have_crashed &= not any(isinstance(record.entry, AttemptEntry) for record in records)
                 return
             assert decision is not None
             del self._records[decision.seq - 1 :]
@@ -345,7 +347,7 @@ class SagaDriver:
                     await context.committer.commit(step.activity_for(operation), attempt, request)
                 for entry in entries:
                     self._append(entry)
-                self._saved_count = len(self._records)
+                self._saved_count, self._may_have_crashed = len(self._records), False
         except Exception as error:  # noqa: BLE001  # A handler may raise anything.
             extra = {"saga_id": saga_id, "step": step.name, "error": repr(error)}
             log.warning("saga step failed to commit with its log entries; retrying it alone", extra=extra)

@@ -23,6 +23,7 @@ from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.purge import PurgeSteps, purge_by_id_range
 from dockyard.errors import ConflictError
+from dockyard.payloads import UNSET_KEY
 from dockyard.runtime.clock import Clock
 from dockyard.saga.log import (
     AppendResult,
@@ -62,12 +63,14 @@ INSERT_SAGAS = text(f"{INSERT_NEW_SAGAS} ON CONFLICT (saga_id) DO NOTHING RETURN
 )
 
 SELECT_REUSED_ID = text(
-    """
+    f"""
     SELECT saga_id, sagas.saga
-      FROM unnest(:saga_ids, :sagas, :inputs) AS new (saga_id, saga, input) JOIN dockyard.sagas USING (saga_id)
-     WHERE sagas.saga <> new.saga OR sagas.input - sensitive <> new.input::jsonb - sensitive LIMIT 1
-    """
-).bindparams(*text_arrays("saga_ids", "sagas", "inputs"))
+      FROM unnest(:saga_ids, :sagas, :inputs, :business_keys) AS new (saga_id, saga, input, business_key)
+      JOIN dockyard.sagas USING (saga_id)
+     WHERE sagas.saga <> new.saga OR sagas.business_key <> new.business_key
+        OR sagas.input - sensitive - '{UNSET_KEY}' <> new.input::jsonb - sensitive - '{UNSET_KEY}' LIMIT 1
+    """  # noqa: S608  # Only a constant is interpolated.
+).bindparams(*text_arrays("saga_ids", "sagas", "inputs", "business_keys"))
 
 # Appends the records of many sagas, and returns a verdict for each. It needs no transaction around it.
 #
@@ -229,7 +232,7 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
     columns = saga_columns(instances)
     inserted = (await connection.execute(INSERT_SAGAS, columns)).column()
     if len(inserted) < len(instances):
-        compared = {name: columns[name] for name in ("saga_ids", "sagas", "inputs")}
+        compared = {name: columns[name] for name in ("saga_ids", "sagas", "inputs", "business_keys")}
         if reused := (await connection.execute(SELECT_REUSED_ID, compared)).one_or_none():
             raise id_reused_error(reused.saga_id, reused.saga)
     first_by_id = {instance.saga_id: instance for instance in reversed(instances)}

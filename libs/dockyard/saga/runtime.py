@@ -350,7 +350,9 @@ class CoordinatorRuntime:
             if row.decision == Decision.OPEN and row.status != ENDED:
                 raise other_steps_error(row.saga, row.version)
             return bool(row.decision == Decision.ABORT or row.outcome == COMPENSATED)
-        if row.decision == Decision.COMMIT or not saga.is_abortable:
+        # If its first step is a pivot in another system, a saga can be aborted only while it waits for its key.
+        is_abortable = saga.is_abortable or row.queued_as is not None or row.abort_code
+        if row.decision == Decision.COMMIT or not is_abortable:
             return False
         if row.decision == Decision.OPEN and row.status != ENDED:
             await decisions.record_abort(tx.connection, saga_id, failure)

@@ -131,7 +131,8 @@ class SagaTarget:
 
     def completes(self, decision: Decision) -> bool:
         """Return whether closing the saga ends it as a success, given the decision in its row."""
-        return self.state.undo is None and (decision is Decision.COMMIT or not self.saga.is_abortable)
+        is_abortable = self.saga.is_abortable or self.stored.blocked_by or self.stored.abort
+        return self.state.undo is None and (decision is Decision.COMMIT or not is_abortable)
 
 
 def summarise(stored: StoredSaga, saga: CompiledSaga | None) -> DistributedTransactionSummary:

@@ -199,7 +199,12 @@ class RunningSystem:
             for client in clients:
                 client.put(TIME_OFFSET_PATH).raise_for_status()
 
-        _run(advance_deadlines(self.platform.database_urls, duration, TIMEOUT_SECONDS, announce))
+        try:
+            _run(advance_deadlines(self.platform.database_urls, duration, TIMEOUT_SECONDS, announce))
+        except TimeoutError as error:
+            if len(clients) < len(self._description.standalone_names):
+                error.add_note("A service is stopped. Restart it before its work becomes due.")
+            raise
 
     @property
     def now(self) -> datetime:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from dockyard.db.transaction_guard import TransactionGuard
-from dockyard.errors import DockyardError, PendingError, RejectedError
+from dockyard.errors import DockyardError, InDoubtError, PendingError, RejectedError, UnavailableError
 from dockyard.execution.barrier import Operation
 from dockyard.execution.signatures import name_of
 from dockyard.saga.compiler import DECISION_STEPS, CompiledSaga
@@ -118,6 +118,10 @@ class ScriptedParticipants:
             time_left = self.waits.time_left(attempt.step, pending.timeout)
             details = {**self._first_details.setdefault(attempt.step, pending.details), **pending.details}
             raise PendingError(pending.message, timeout=time_left, details=details) from None
+        except DockyardError as error:
+            if activity.function or isinstance(error, UnavailableError | InDoubtError):
+                raise
+            raise RejectedError(error.message, code=error.code) from None  # As a participant reports it.
 
     async def invoke(
         self, name: str, function: Callable[[Transaction], Awaitable[Any]], run: SagaRun[Any], step: str = ""

@@ -14,6 +14,7 @@ from dockyard.eventsourcing.tracking import check_new, check_version
 from dockyard.messaging.event_envelopes import check_key
 from dockyard.messaging.outbox import encode_event
 from dockyard.messaging.topics import Topic
+from dockyard.payloads import find_change
 from dockyard.runtime.clock import IdGenerator
 from dockyard.saga.postgres_log import id_reused_error
 from dockyard.saga.runtime import NewSaga
@@ -159,5 +160,6 @@ class SimulatedTransaction(Transaction):
     def start_saga(self, saga: NewSaga, start: Callable[[], None]) -> None:
         """Record a new saga, unless its id is in use."""
         first = self.store.sagas.setdefault(saga.saga_id, saga)
-        if (first.saga.plan.name, first.stored_input) != (saga.saga.plan.name, saga.stored_input):
+        is_same = (first.saga.plan.name, first.business_key) == (saga.saga.plan.name, saga.business_key)
+        if not is_same or find_change(first.input, saga.input):
             raise id_reused_error(saga.saga_id, first.saga.plan.name)

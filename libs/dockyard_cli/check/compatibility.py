@@ -195,7 +195,7 @@ def _compare_action(subject: str, old: ActionContract, new: ActionContract) -> F
 
 
 def _compare_saga(subject: str, old: SagaContract, new: SagaContract) -> Findings:
-    remedy = f"restore this version's steps, {_NEW_VERSION}, and pass both to `service.coordinator`"
+    remedy = f"{_NEW_VERSION}, and give the changed steps `since` or `until`, or keep this version's declaration"
     for difference in find_differences(old.steps, new.steps):
         yield CheckFinding(subject, difference, remedy)
     yield from _compare_payload(subject, old.input, new.input, remedies=SAGA_REMEDIES, part="input")

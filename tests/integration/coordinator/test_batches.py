@@ -12,8 +12,10 @@ from pydantic import BaseModel
 from dockyard import (
     Action,
     ExternalCall,
+    IdempotencyKeyReusedError,
     InDoubtError,
     InvalidRequestError,
+    NotFoundError,
     RejectedError,
     RetryPolicy,
     Saga,
@@ -23,7 +25,6 @@ from dockyard import (
 )
 from dockyard.audit.runner import wait_until_settled
 from dockyard.errors import StartupError
-from dockyard.saga.builder import compile_saga
 from dockyard.testing import simulate
 from tests.conftest import DatabaseFactory
 from tests.running_service import LONG_TIMEOUTS, RunningService, run_service
@@ -129,6 +130,13 @@ def test_a_rejection_that_is_not_stored_fails_the_saga() -> None:
     assert states == ["compensated", "completed"]
 
 
+def test_another_error_of_a_participant_fails_the_saga_at_once() -> None:
+    saga = Saga("payout", input=Payout)
+    pay = saga.step(PAY, lambda run: run.input, continue_if_rejected=True)
+    run = simulate(saga, Payout(name="a"), results={pay: NotFoundError("no such account")})
+    assert (run.state, len(run.requests(pay))) == ("compensated", 1)
+
+
 def test_options_that_cannot_work_are_refused() -> None:
     saga = Saga("payout", input=Payout, version=2)
     for options in (
@@ -141,7 +149,7 @@ def test_options_that_cannot_work_are_refused() -> None:
             saga.step(PAY, lambda run: run.input, **options)
     saga.step(PAY, lambda run: run.input, continue_if_rejected=True)
     with pytest.raises(ValueError, match="all of its holds or none"):
-        compile_saga(saga.as_tcc())
+        saga.as_tcc()
 
 
 class Bank:
@@ -211,6 +219,26 @@ async def test_a_parked_saga_blocks_only_the_other_transactions_of_its_key(url: 
         retry = {"json": {"justification": "fixed"}, "headers": {"Idempotency-Key": "k"}}
         (await replica.admin_http.post(f"/v1/transactions/{stuck}/retry", **retry)).raise_for_status()  # type: ignore[arg-type]
         assert await bank.wait(blocked) == "completed"
+
+
+async def test_a_queued_payout_can_be_aborted_although_its_only_step_is_the_pivot(url: str) -> None:
+    service, saga, paid = Service("bank"), Saga("payout", input=Payout, one_per_key=True), []
+
+    @saga.external(pivot=True)
+    async def pay(call: ExternalCall, run: SagaRun[Payout]) -> None:
+        paid.append(run.input.name)
+
+    saga.sleep("rest", timedelta(days=1))
+    sagas = service.coordinator(saga)
+    async with running(service, url):
+        first = await sagas.run(saga, Payout(name="a"), key="k", business_key="x", wait_seconds=WAIT_TIMEOUT_SECONDS)
+        with pytest.raises(IdempotencyKeyReusedError):
+            await sagas.run(saga, Payout(name="a"), key="k", business_key="y")
+        second = await sagas.run(saga, Payout(name="b"), business_key="x", wait_seconds=0)
+        async with service.transaction() as tx:
+            aborts = [await sagas.abort(tx, status.saga_id, "late", "") for status in (first, second, second)]
+        state = (await sagas.wait(second.saga_id, WAIT_TIMEOUT_SECONDS)).state
+    assert (aborts, state, paid) == ([False, True, True], "compensated", ["a"])
 
 
 async def test_a_turn_that_no_replica_has_passed_on_is_found(url: str) -> None:

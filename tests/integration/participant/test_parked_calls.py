@@ -280,3 +280,24 @@ async def test_a_compensation_that_cannot_cancel_is_parked_until_the_action_is_d
             await visas.refresh()
         await visas.apply.recover()
         assert (consulate.statuses, await visas.leftovers()) == ({"t1": "withdrawn"}, [])
+
+
+async def test_the_failure_of_a_running_job_does_not_unpark_its_call(visas: Replica) -> None:
+    await visas.lose_response()
+    visas.consulate.gate.clear()
+    visas.consulate.errors_after.append(InDoubtError("500"))
+    attempt = asyncio.gather(visas.apply.recover())
+    await visas.wait_for_calls("apply", "apply")
+    await visas.running.rows("UPDATE dockyard.jobs SET parked = true, error = 'by a caller'")
+    visas.consulate.gate.set()
+    await attempt
+    assert [call["error"] for call in await list_calls(visas.running)] == ["by a caller"]
+
+
+async def test_the_coordinator_is_told_about_a_call_that_only_crashes_have_parked(visas: Replica) -> None:
+    await visas.lose_response()
+    await visas.running.rows("UPDATE dockyard.external_calls SET failed_at = NULL")
+    await visas.running.rows("UPDATE dockyard.jobs SET open_attempts = 5")
+    await visas.apply.recover()
+    (await repair(visas.running, "no-effect")).raise_for_status()
+    assert await visas.running.rows("SELECT kind FROM dockyard.jobs") == [("wake:coordinator",)]

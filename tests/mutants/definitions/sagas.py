@@ -13,7 +13,23 @@ SAGA_LOG = "tests/conformance/test_saga_log.py"
 WAITING_MODEL = "tests/unit/saga/test_waiting_model.py::test_invariants_hold_in_every_reachable_state"
 WAITING_SIMULATION = "tests/simulation/test_waiting_saga_faults.py"
 
+BATCHES = "tests/integration/coordinator/test_batches.py"
+
 MUTANTS = (
+    Mutant(
+        "a saga continues after a rejection that was not stored",
+        "libs/dockyard/saga/step_invoker.py",
+        "step.continues_if_rejected and entry.is_stored",
+        "step.continues_if_rejected",
+        (f"{BATCHES}::test_a_rejection_that_is_not_stored_fails_the_saga",),
+    ),
+    Mutant(
+        "a saga does not wait for the holder of its key",
+        "libs/dockyard/migrations/versions/v1_initial.py",
+        "ORDER BY queued_as NULLS FIRST, saga_id LIMIT 1",
+        "ORDER BY queued_as NULLS LAST, saga_id LIMIT 1",
+        (f"{BATCHES}::test_a_parked_saga_blocks_only_the_other_transactions_of_its_key",),
+    ),
     Mutant(
         "driver: a step begins before the earlier entries are durable",
         "libs/dockyard/saga/driver.py",

@@ -62,7 +62,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     exception or a crash the caller gets `InDoubtError`, and the call is repeated until it returns: by the caller's
     retry, or by any replica after `RECOVERY_MIN_AGE_SECONDS`. An action that is in doubt is repeated before it is
     compensated, so a compensation always receives a result. A call that keeps failing is parked as a dead letter, for
-    an operator to retry or resolve: after `CALL_PARK_AFTER_SECONDS`, or, in an outage, when its key expires.
+    an operator to retry or resolve: after `CALL_PARK_AFTER_SECONDS`, or, in an outage, once its key has expired.
     A call in doubt whose first attempt is older than `key_lifetime` is parked instead of being repeated.
 
     By default a call has one attempt at a time, across all replicas. After a crash, the next one therefore begins only

@@ -154,7 +154,9 @@ BEGIN_NEW_CALLS = text(
 _END_CALLS = """
     WITH ended AS MATERIALIZED (
         SELECT given.*, calls.coordinator, pending_since, pending_message, job_id,
-               greatest(pending_until, CASE WHEN failed_at IS NOT NULL THEN now() + '1 day' END) AS tell_until
+               greatest(pending_until, CASE WHEN failed_at IS NOT NULL
+                                              OR (SELECT error <> '' FROM dockyard.jobs WHERE id = job_id)
+                                            THEN now() + '1 day' END) AS tell_until
           FROM unnest(:transaction_ids, :steps, :operations, :results)
                AS given (transaction_id, step, operation, result)
          CROSS JOIN LATERAL (

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from dockyard.core.context import ServiceContext
 from dockyard.errors import InDoubtError, ManualActionRequiredError, NotRepeatableError, PendingError
-from dockyard.jobs.queue import FAILURES_MAX, LEASE_SECONDS_MIN, JobKind, JobQueue
+from dockyard.jobs.queue import FAILURES_MAX, LEASE_SECONDS_MIN, JobKind, JobQueue, UncountedError
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.table import Job
 from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall, load_calls
@@ -61,7 +61,7 @@ def _attribute(error: InDoubtError, call: UnfinishedCall, *, others_succeed: boo
     """Return the error in the class that tells the job queue whether the failure is the call's own."""
     error_class = type(error)
     if call.is_pending and not call.has_timed_out and error_class is not NotRepeatableError:
-        error_class = InDoubtError  # The deadline already bounds its polls.
+        error_class = UncountedError  # The deadline already bounds its polls.
     elif error_class is InDoubtError and not error.retry_after_seconds and others_succeed:
         error_class = ManualActionRequiredError
     return error_class(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)

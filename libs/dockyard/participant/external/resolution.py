@@ -54,7 +54,8 @@ LOCK_STARTED_CALL = text(
 RESTART_CALL = text(
     f"""
     WITH call AS (
-        UPDATE dockyard.external_calls SET restarts = restarts + 1, attempted = false, first_attempted_at = NULL
+        UPDATE dockyard.external_calls
+           SET restarts = restarts + 1, attempted = false, first_attempted_at = NULL, failed_at = now()
          WHERE (transaction_id, step) = (:id, :step) AND kind IS NOT NULL RETURNING job_id
     )
     UPDATE dockyard.jobs SET {RESTART_SQL}, due_at = now() FROM call WHERE id = job_id

@@ -365,7 +365,8 @@ class DistributedTransactionAdmin:
         if isinstance(entry, Skipped):
             return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
         if request.action_type is OperatorActionType.COMPENSATE:
-            await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT)
+            if not await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT):
+                raise rules.concurrent_update_error()
         if request.action_type is OperatorActionType.CLOSE:
             await _close(tx, request, target, decision, skipped)
             tx.after_commit(partial(self._runtime.announce_close, saga_id))
