@@ -5,7 +5,7 @@ from dockyard.jobs.retry_rule import (
     UNCOUNTED_SECONDS,
     AttemptFailure,
     FailureCause,
-    Patience,
+    FailureLimits,
     RetryDecision,
     decide_retry,
 )
@@ -14,7 +14,7 @@ POLICY = RetryPolicy(attempts_max=10, first_delay_seconds=1, delay_seconds_max=3
 
 
 def decide(cause: FailureCause, failures: int, seconds: float) -> RetryDecision:
-    return decide_retry(POLICY, Patience(UNCOUNTED_SECONDS, 300), AttemptFailure(cause, failures, seconds))
+    return decide_retry(POLICY, FailureLimits(UNCOUNTED_SECONDS, 300), AttemptFailure(cause, failures, seconds))
 
 
 def test_the_delay_doubles_with_each_failure_that_counts() -> None:

@@ -37,8 +37,8 @@ from dockyard.jobs.retry_rule import (
     UNCOUNTED_SECONDS,
     AttemptFailure,
     FailureCause,
+    FailureLimits,
     InterruptedTooOftenError,
-    Patience,
     RetryDecision,
     RetryPolicy,
     decide_retry,
@@ -330,7 +330,9 @@ class JobQueue:
         has_recovered = self._clock.monotonic() - state.recovered_at > RECOVERY_SECONDS
         cause = _find_cause(state.kind, error, others_succeed=has_recovered and self._has_recent_success(state))
         attempt = AttemptFailure(cause, job.failures, job.failing_seconds, requested_wait_seconds(error))
-        decision = decide_retry(state.kind.retry, Patience(UNCOUNTED_SECONDS, state.kind.park_after_seconds), attempt)
+        decision = decide_retry(
+            state.kind.retry, FailureLimits(UNCOUNTED_SECONDS, state.kind.park_after_seconds), attempt
+        )
         self._failed.append(failed := _FailedJob(job, _describe(error), decision))
         if decision.counts or not job.failing_seconds:
             shows_stack = cause is FailureCause.OWN and not isinstance(error, httpx.HTTPStatusError | InDoubtError)

@@ -63,7 +63,7 @@ class FailureCause(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class FailureLimits:
     """The times for which work may fail before its failures have consequences.
 
     Attributes:
@@ -110,16 +110,16 @@ class RetryDecision:
     parks: bool
 
 
-def decide_retry(policy: RetryPolicy, patience: Patience, attempt: AttemptFailure) -> RetryDecision:
+def decide_retry(policy: RetryPolicy, limits: FailureLimits, attempt: AttemptFailure) -> RetryDecision:
     """Decide what follows a failed attempt of a job or a saga's step.
 
     The delay doubles with each attempt that counts, and is at least half the time for which the work has been failing.
     """
-    counts = attempt.failing_seconds >= patience.uncounted_seconds.get(attempt.cause, 0.0)
+    counts = attempt.failing_seconds >= limits.uncounted_seconds.get(attempt.cause, 0.0)
     backoff_seconds = policy.delay_seconds(attempt.failures + 2) if counts else 0.0
     outage_seconds = min(policy.first_delay_seconds + attempt.failing_seconds / 2, policy.delay_seconds_max)
     is_exhausted = counts and attempt.failures + 1 >= policy.attempts_max
     parks = attempt.cause is FailureCause.FINAL or (
-        is_exhausted and attempt.failing_seconds >= patience.park_after_seconds
+        is_exhausted and attempt.failing_seconds >= limits.park_after_seconds
     )
     return RetryDecision(counts, max(backoff_seconds, outage_seconds, attempt.wait_seconds), parks)

@@ -89,10 +89,10 @@ class HoldResolver:
         ensure = partial(context.database.execute_write, ENSURE_SWEEP, {})
         sweep = JobKind(SWEEP_KIND, self.sweep, "expired holds", lease_seconds=LEASE_SECONDS_MIN, ensure_job=ensure)
         self._jobs.declare(sweep)
-        patience = context.settings.call_park_after_seconds
+        seconds = context.settings.call_park_after_seconds
         for mode in (ExecutionMode.RESERVE, ExecutionMode.PREPARE):
             name, run = f"hold:{action.name}:{mode.value}", partial(self._apply, action, mode)
-            self._jobs.declare(JobKind(name, run, "expired holds", is_transactional=False, park_after_seconds=patience))
+            self._jobs.declare(JobKind(name, run, "expired holds", is_transactional=False, park_after_seconds=seconds))
 
     async def sweep(self, _: Job | None = None) -> float:
         """Add a job for each expired hold that its coordinator decides, and return the seconds until the next sweep.

@@ -48,7 +48,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.jobs.retry_rule import AttemptFailure, FailureCause, Patience, RetryPolicy, decide_retry
+from dockyard.jobs.retry_rule import AttemptFailure, FailureCause, FailureLimits, RetryPolicy, decide_retry
 from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
     INTERNAL,
@@ -381,7 +381,7 @@ def apply_outage_wait(saga: SagaPlan, state: SagaState, entry: AnyLogEntry, turn
     }
     cause = FailureCause.PARTIAL_OUTAGE if entry.kind is FaultKind.QUEUED else FailureCause.OUTAGE
     attempt = AttemptFailure(FailureCause.THROTTLED if entry.wait_seconds else cause, attempts, turn_seconds)
-    if not decide_retry(retry, Patience(uncounted_seconds), attempt).counts:
+    if not decide_retry(retry, FailureLimits(uncounted_seconds), attempt).counts:
         return replace(entry, awaits_recovery=True)
     # A short wait is an ordinary failure. After a long one that counts, the step gives up.
     return replace(entry, wait_seconds=0.0) if entry.wait_seconds <= retry.delay_seconds_max else entry

@@ -185,7 +185,7 @@ class RunningSystem:
 
         Timers, schedules, waits, sleeps and the deadlines of pending actions and choreographies pass in order,
         including those that arise on the way. A pending action is polled at the start and at each deadline, not at
-        every interval. All tests share the system, so its time never goes back: compute dates from `now`.
+        every interval. All tests share the system, so its time only increases: compute dates from `now`.
 
         Leases, holds, tokens, ids, key lifetimes, retry delays, retention and timelines keep real time, and so do
         `datetime.now()` and SQL's `now()` in your own code.

@@ -156,7 +156,7 @@ def test_an_addition_is_compatible_and_a_removal_is_not(subject: str, smaller: D
 def test_changed_steps_need_a_new_version() -> None:
     old = coordinator(saga())
 
-    assert "step quote was removed: restore" in find_incompatible(old, coordinator(saga(step="price")))
+    assert "step quote was removed: declare" in find_incompatible(old, coordinator(saga(step="price")))
     assert "saga trip v1: it was removed" in find_incompatible(old, coordinator(saga(step="price", version=2)))
     assert find_incompatible(old, coordinator(saga(), saga(WITH_REQUIRED, step="price", version=2))) == ""
 

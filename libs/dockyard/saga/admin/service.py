@@ -364,9 +364,9 @@ class DistributedTransactionAdmin:
             raise rules.concurrent_update_error()
         if isinstance(entry, Skipped):
             return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
-        if request.action_type is OperatorActionType.COMPENSATE:
-            if not await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT):
-                raise rules.concurrent_update_error()
+        is_abort = request.action_type is OperatorActionType.COMPENSATE
+        if is_abort and not await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT):
+            raise rules.concurrent_update_error()  # A queued saga has just got its turn.
         if request.action_type is OperatorActionType.CLOSE:
             await _close(tx, request, target, decision, skipped)
             tx.after_commit(partial(self._runtime.announce_close, saga_id))
