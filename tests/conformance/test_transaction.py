@@ -1,8 +1,9 @@
 """The transaction of `simulate` refuses whatever a real one refuses, so a saga ends in the same way in both."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from itertools import product
 
 import pytest
 
@@ -43,8 +44,8 @@ async def add_loaded(tx: Transaction) -> None:
     tx.add(await tx.load(Book, tx.id))
 
 
-def start_children(tx: Transaction, *notes: Note, key: str = "k") -> None:
-    for note in notes:
+def start_children(tx: Transaction, *notes: Note, keys: Sequence[str] = ("k",)) -> None:
+    for note, key in product(notes, keys):
         sagas.start(tx, child, f"{tx.id}/child", note, business_key=key)
 
 
@@ -70,8 +71,8 @@ REFUSED: dict[str, Case] = {
     "a missing aggregate": lambda tx: tx.load(Book, "missing"),
     "a wrong version": lambda tx: tx.load(Book, tx.id, expected_version=2),
     "two sagas with one id": lambda tx: start_children(tx, Note("a"), Note("b")),
-    "one saga with two keys": lambda tx: [start_children(tx, Note(), key=key) for key in "ab"],
-    "a saga without its key": lambda tx: start_children(tx, Note(), key=""),
+    "one saga with two keys": lambda tx: start_children(tx, Note(), keys=["a", "b"]),
+    "a saga without its key": lambda tx: start_children(tx, Note(), keys=[""]),
     "a saga with a NUL character": lambda tx: start_children(tx, Note("\0")),
 }
 

@@ -14,7 +14,7 @@ PIVOT = "# The point of no return."
 HEADER = """
 import os, uuid
 from pathlib import Path
-from dockyard.participant import ExternalCall
+from dockyard import ExternalCall
 OUTSIDE = Path(os.environ["OUTSIDE"])  # An outside system that makes one file for each key.
 """
 CALL_WITHOUT_KEY = """

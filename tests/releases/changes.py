@@ -105,7 +105,7 @@ UNSAFE_CHANGES = {
     "dropped version": (
         [Edit(SALES, "[declare(1)]", "[declare(2)]")],
         "sales",
-        "Version 1 .* no longer declared. Pass it to",
+        "Version 1 .* no longer declared. Keep it until",
     ),
     "lossy payload": (
         [

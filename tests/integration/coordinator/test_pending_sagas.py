@@ -174,6 +174,7 @@ async def test_a_saga_that_cannot_cancel_is_parked_and_resumes_by_itself(system:
     await system.advance(TIMEOUT)
     await until(lambda: system.trips.rows("SELECT FROM dockyard.sagas WHERE status = 'parked'"))
     if decider == "operator":
+        await until(lambda: system.visas.rows("SELECT FROM dockyard.jobs WHERE parked"))
         (await repair(system.visas, "took-effect", result={"number": "7"})).raise_for_status()
     else:
         system.consulate.statuses[trip_id] = "issued"

@@ -34,6 +34,7 @@ from tests.conftest import DatabaseFactory
 from tests.forked_service import ForkedService
 from tests.integration.psp.api_harness import API_KEY, NO_MERCHANT
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
+from tests.jobs import END_DELAYS
 from tests.participant_commands import CONFIRM, DO, PREPARE, RESERVE, UNDO, make_command, send_batch
 from tests.running_service import rows
 from tests.shop_settings import PRIVATE_KEY
@@ -257,6 +258,7 @@ async def test_recovery_finishes_charges_and_refunds_without_a_retry(stack: Paym
         assert await stack.refund("refund") == [0]
         assert process.wait_killed()
     assert await stack.count_unfinished() == len(PROVIDER_CALL_FAILPOINTS) + 1
+    await rows(stack.payment_database, END_DELAYS)
     with stack.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
         async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
             while await stack.count_unfinished():  # noqa: ASYNC110
@@ -349,6 +351,7 @@ async def test_recovery_finishes_hold_operations_without_a_retry(stack: PaymentC
         "prepared": "capturing",
     }
     assert await stack.statuses() == after_crash
+    await rows(stack.payment_database, END_DELAYS)
     with stack.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
         async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
             while await stack.count_unfinished():  # noqa: ASYNC110

@@ -21,7 +21,7 @@ def test_timers_schedules_and_sleeps_fire_at_their_times(days: int, months: int)
         system.http("billing").post("/subscriptions", json={"due_at": system.now.isoformat()}).raise_for_status()
         system.kill("billing")
         system.advance(timedelta(days=days))
-        runs = {row.name: row[1:] for row in system.query("billing", SELECT_RUNS)}
+        runs = {row.name: list(row)[1:] for row in system.query("billing", SELECT_RUNS)}
     # The test's own duration, and a change of summer time, can add or remove one day's run.
     assert (runs["timer"][0], runs["sleep"][0], runs["schedule"][0]) == (months, months, pytest.approx(days + 2, abs=1))
     assert all(timedelta(seconds=-1) <= least <= most < timedelta(minutes=10) for _, least, most in runs.values())

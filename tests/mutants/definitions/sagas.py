@@ -222,8 +222,8 @@ MUTANTS = (
     Mutant(
         "a step that is rejected after an attempt in doubt is not compensated",
         "libs/dockyard/saga/state_machine.py",
-        "may_be_applied and not step_state.undone",
-        "may_be_applied and not (step_state.undone or step_state.rejected_in_doubt)",
+        "step_state.undone or step_state.continued",
+        "step_state.undone or step_state.continued or step_state.rejected_in_doubt",
         (f"{STATE_MACHINE}::test_rejected_step_is_compensated_if_an_earlier_attempt_may_have_taken_effect",),
     ),
     Mutant(
