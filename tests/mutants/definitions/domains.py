@@ -61,8 +61,8 @@ MUTANTS = (
     Mutant(
         "a poll repeats the creating request",
         "libs/dockyard/participant/external/executor.py",
-        "if is_poll else call",
-        "if False else call",
+        "if kind is call.kind else",
+        "if True else",
         ("tests/integration/participant/test_pending_actions.py::test_polls_use_the_first_answer_and_outlive_the_key",),
     ),
     Mutant(
