@@ -186,6 +186,11 @@ class SagaDriver:
         """True if the saga is before its pivot, and is neither compensating nor already cancelled."""
         return self._state.phase is SagaPhase.RUNNING and self._cancel is None
 
+    @property
+    def has_ended(self) -> bool:
+        """True if the saga has completed or is compensated."""
+        return self._state.phase is SagaPhase.ENDED
+
     def request_cancel(self, cancel: CancelRequested) -> None:
         """Make the saga compensate after the steps in flight, unless its pivot may have been applied."""
         self._cancel = self._cancel or cancel

@@ -247,7 +247,7 @@ class SagaScheduler:
             self._counts[instance.saga] -= 1
             metrics.SAGAS_RUNNING.set(len(self._drivers))
             self._poll_if_room(instance.saga)
-            if instance.turn:
+            if instance.turn and driver.has_ended:
                 self._pass_turn_soon(instance.turn)
 
 
