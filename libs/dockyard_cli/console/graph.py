@@ -11,7 +11,8 @@ from dockyard_cli.system import System
 
 # The style sheet gives the nodes the same width.
 COLUMN_WIDTH = 192
-CALLS_HEIGHT = 56
+# The height of the lowest line of calls above the services, and the distance between two lines.
+LOWEST_LANE, LANE_HEIGHT = 20, 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,10 +25,12 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Edge:
-    """The calls from one service to another."""
+    """The calls from one service to another, `lane` lines above the lowest, in a drawing that is `height` high."""
 
     caller: Node
     callee: Node
+    lane: int
+    height: int
 
     @property
     def is_open(self) -> bool:
@@ -40,18 +43,23 @@ class Edge:
 
     @property
     def path(self) -> str:
-        """The SVG path between the two top edges. A longer one starts further left and runs higher."""
+        """The SVG path between the two top edges. A longer one starts further left."""
         distance = min(abs(self.callee.x - self.caller.x) / COLUMN_WIDTH, 4)
-        start, end, top = self.caller.x + 56 - 12 * distance, self.callee.x - 32, CALLS_HEIGHT - 8 - 11 * distance
+        start, end, top = (
+            self.caller.x + 56 - 12 * distance,
+            self.callee.x - 32,
+            self.height - LOWEST_LANE - LANE_HEIGHT * self.lane,
+        )
         bend = 8 if end > start else -8
-        return f"M{start} {CALLS_HEIGHT}V{top + 8}q0 -8 {bend} -8H{end - bend}q{bend} 0 {bend} 8V{CALLS_HEIGHT - 1}"
+        return f"M{start} {self.height}V{top + 8}q0 -8 {bend} -8H{end - bend}q{bend} 0 {bend} 8V{self.height - 1}"
 
 
 @dataclass(frozen=True, slots=True)
 class Graph:
-    """The nodes, edges and topics of a system, and the width of the drawing."""
+    """The nodes, edges and topics of a system, and the size of the drawing of the calls."""
 
     width: float
+    height: int
     nodes: Sequence[Node]
     edges: Sequence[Edge]
     topics: Sequence[str]
@@ -61,11 +69,23 @@ def lay_out(system: System, services: Mapping[str, ServiceHealth]) -> Graph:
     """Arrange the running services with the callers first, and connect those that call each other."""
     names = [name for group in system.callers_first() for name in group if name in services]
     nodes = {name: Node(services[name], (index + 0.5) * COLUMN_WIDTH) for index, name in enumerate(names)}
-    edges = [
-        Edge(node, nodes[peer])
+    calls = [
+        (node, nodes[peer])
         for name, node in nodes.items()
         for peer in (*system.services[name].peers, *system.services[name].http_peers)
         if peer in nodes
     ]
+    lanes = _assign_lanes([(min(caller.x, callee.x), max(caller.x, callee.x)) for caller, callee in calls])
+    height = LOWEST_LANE + LANE_HEIGHT * max(lanes, default=0) + 4
+    edges = [Edge(caller, callee, lane, height) for (caller, callee), lane in zip(calls, lanes, strict=True)]
     topics = {topic for service in services.values() for topic in (*service.publishes, *service.consumes)}
-    return Graph(len(nodes) * COLUMN_WIDTH, [*nodes.values()], edges, sorted(topics))
+    return Graph(len(nodes) * COLUMN_WIDTH, height, [*nodes.values()], edges, sorted(topics))
+
+
+def _assign_lanes(spans: Sequence[tuple[float, float]]) -> list[int]:
+    """Give each span the lowest lane in which it touches no other, the shortest first, so that no two look like one."""
+    lanes: dict[int, int] = {}
+    for index, (left, right) in sorted(enumerate(spans), key=lambda item: item[1][1] - item[1][0]):
+        taken = {lane for other, lane in lanes.items() if spans[other][0] <= right and left <= spans[other][1]}
+        lanes[index] = min(set(range(len(spans))) - taken)
+    return [lanes[index] for index in range(len(spans))]

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Literal
 
 from fastapi import APIRouter, Response
@@ -73,7 +74,17 @@ async def show_transaction(
         content = await asyncio.to_thread(_read_logs, local, timeline["transaction_id"], timeline["trace_id"])
     elif tab == "trace" and local:
         content = await asyncio.to_thread(_read_traces, local, timeline["transaction_id"])
-    return page.render("transaction.html", **found, tab=tab, content=content)
+    others = await _list_other_sagas(page, found["service"], transaction_id)
+    return page.render("transaction.html", **found, others=others, tab=tab, content=content)
+
+
+async def _list_other_sagas(page: SignedInRequest, service: str, saga_id: str) -> list[dict[str, Any]]:
+    """Return the other sagas of a saga's distributed transaction: the parked ones, and then the first of the rest."""
+    transaction_id = saga_id.partition("/")[0]
+    query = partial(page.admin.get, service, TRANSACTIONS_PATH, id_prefix=transaction_id, page_size=PAGE_SIZE)
+    pages = await asyncio.gather(query(state="parked"), query(state="all"))
+    found = {item["transaction_id"]: item for body in pages for item in body["transactions"]}
+    return [item for key, item in found.items() if key != saga_id and key.partition("/")[0] == transaction_id]
 
 
 async def _load_events(page: SignedInRequest, service: str, transaction_id: str) -> list[dict[str, Any]] | None:
