@@ -44,7 +44,7 @@ def take_screenshots(page: Page) -> None:
     save(page, "console-transaction", 1160)
 
     place_order(page, "all", zone="AQ")
-    expect(page.locator("#orders article > .row .badge.bad")).to_have_count(4)
+    expect(page.locator("#orders article > .row .badge.warn", has_text="compensated")).to_have_count(4)
     expect(page.locator("#order-choreographed .back")).to_contain_text(["StockReturned", "PaymentRefunded"])
     save_tiles(page, "console-side-by-side")
 
