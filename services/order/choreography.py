@@ -17,7 +17,7 @@ from order.customers import is_too_large_to_wait
 from order.domain import Order
 from order.service import orders, service
 from shop.checkout_events import FailureEvent, to_timestamp
-from shop.checkout_steps import CONFIRMING_EVENTS, PARTICIPANT_EVENTS, REJECTING_EVENTS, STEPS
+from shop.checkout_steps import CONFIRMING_EVENTS, EVENTS_BY_PARTICIPANT, PARTICIPANT_EVENTS, REJECTING_EVENTS, STEPS
 from shop.events.v1 import events_pb2 as events
 from shop.kernel.v1 import kernel_pb2
 from shop.topics import CHECKOUTS, ORDERS
@@ -33,7 +33,8 @@ checkouts = ChoreographyTracker(
     domain.CHOREOGRAPHED,
     start_event=events.OrderPlaced,
     abort_event=events.CheckoutAborted,
-    steps=[TrackedStep(step.action, step.completed, step.rejected, step.compensated) for step in STEPS],
+    steps=[TrackedStep(step.action, *EVENTS_BY_PARTICIPANT[step.action.participant]) for step in STEPS],
+    is_chain=True,
     timeout_seconds=lambda: service.settings.choreography_deadline_seconds,
     timeout_code="checkout-timed-out",
     describe=lambda event: next((getattr(event, field) for field in DETAIL_FIELDS if hasattr(event, field)), ""),

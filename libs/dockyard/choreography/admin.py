@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from sqlalchemy import TextClause, text
 
-from dockyard.choreography.timeline import ADMIN_STATUSES, build_timeline, summarise
+from dockyard.choreography.timeline import ADMIN_STATUSES, build_timeline, credit_reactions, summarise
 from dockyard.choreography.tracked_rows import PARKED, lock
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.core.context import ServiceContext
@@ -24,6 +24,7 @@ from dockyard.saga.admin.types import (
 )
 from dockyard.saga.run import Failure
 from dockyard.saga.timeline import FORCE_CLOSED
+from dockyard.saga.timeline_entries import Trails
 from dockyard.transaction import Transaction
 
 # After this long without an event, an operator may close an aborted choreography that is not parked yet.
@@ -102,6 +103,11 @@ class ChoreographySource:
             return own
         events = await self._fetch(SELECT_EVENTS, {"id": transaction_id})
         return build_timeline(self._get_context().name, self._trackers[row.kind], row, events, own)
+
+    def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline:
+        """Credit the events in a result of `get_timeline` to the participants. Only a tracked one has steps."""
+        tracker = self._trackers.get(timeline.kind)
+        return credit_reactions(tracker, timeline, trails) if tracker and timeline.steps else timeline
 
     async def act(self, tx: Transaction, request: OperatorRequest, transaction: DistributedTransactionSummary) -> None:
         """Apply an operator's action. Raises `ConflictError` if the current state does not allow it."""

@@ -1,10 +1,16 @@
-"""Pure functions that describe a tracked choreography to operators, from its row and the events consumed so far."""
+"""Pure functions that describe a tracked choreography to operators, from its row, its events and the audit trails."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
 
 from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, RUNNING, WAITING
 from dockyard.choreography.tracker import ChoreographyTracker, TrackedStep
 from dockyard.db.connection import Row
+from dockyard.errors import DockyardError
+from dockyard.execution.barrier import Operation
+from dockyard.participant.audit_trail import AuditTrail, TrailOutcome
 from dockyard.saga.admin.types import (
     DistributedTransactionStatus,
     DistributedTransactionSummary,
@@ -14,9 +20,10 @@ from dockyard.saga.admin.types import (
     TimelineEntry,
     TimelineEntryKind,
 )
-from dockyard.saga.timeline_entries import format_time
+from dockyard.saga.timeline_entries import Trails, format_time
 from dockyard.telemetry.tracing import parse_trace_id
 
+MESSAGE, RECEIVED = TimelineEntryKind.MESSAGE, "received "
 ADMIN_STATUSES: dict[str, DistributedTransactionStatus] = {
     RUNNING: "running",
     WAITING: "waiting",
@@ -59,7 +66,7 @@ def build_timeline(
         state=row.outcome or ("compensating" if is_undoing else ADMIN_STATUSES[row.status]),
         waits_for=_describe_wait(row),
         waits_since=None if row.status == ENDED else row.last_progress_at,
-        entries=(*entries, *_consumed_entries(service, tracker.steps, events)),
+        entries=(*entries, *_consumed_entries(service, events)),
         steps=tuple(_describe_steps(tracker, row, events)),
     )
 
@@ -88,7 +95,7 @@ def _describe_steps(tracker: ChoreographyTracker, row: Row, events: Sequence[Row
     for stage, step in enumerate(tracker.steps):
         # The names of the step's events, or empty for those that have not arrived.
         completed, rejected, compensated = (
-            event.__name__ if event and event.__name__ in details else "" for event in step[1:]
+            event.__name__ if event and event.__name__ in details else "" for event in step[1:4]
         )
         status = "done" if completed else "rejected" if rejected else next_status
         is_outstanding = completed and step.compensated and not is_forward and not is_ended
@@ -117,18 +124,62 @@ def _lifecycle_entries(service: str, row: Row) -> Iterator[TimelineEntry]:
         yield TimelineEntry(row.last_progress_at, service, f"{row.kind} ended: {row.outcome}", detail=row.failure_code)
 
 
-def _consumed_entries(service: str, steps: Sequence[TrackedStep], events: Sequence[Row]) -> Iterator[TimelineEntry]:
-    """Yield an entry for each event that the service has consumed.
-
-    A participant also reports a compensation if it had nothing to undo, so that the next one continues. Unless it has
-    reported its step as completed, that event's name might suggest an effect that never was.
-    """
-    received = {event.event for event in events}
-    descriptions = {"Parked": "parked"} | {
-        step.compensated.__name__: f"received from {step.action.participant}: compensation ended"
-        for step in steps
-        if step.compensated and step.completed.__name__ not in received
-    }
+def _consumed_entries(service: str, events: Sequence[Row]) -> Iterator[TimelineEntry]:
     for event in events:
-        description = descriptions.get(event.event, f"received {event.event}")
-        yield TimelineEntry(event.at, service, description, detail=event.detail, kind=TimelineEntryKind.MESSAGE)
+        description = "parked" if event.event == "Parked" else RECEIVED + event.event
+        yield TimelineEntry(event.at, service, description, detail=event.detail, kind=MESSAGE)
+
+
+def credit_reactions(tracker: ChoreographyTracker, timeline: Timeline, trails: Trails) -> Timeline:
+    """Replace the entries for the steps' received events with entries of the participants that published them.
+
+    A participant commits an event together with its effect. So its audit trail proves and dates the event, which this
+    service may consume only after the next participant has reacted. Without the trail, the time of receipt is used.
+    """
+    received = {entry.description: entry for entry in reversed(timeline.entries)}
+    replaced = {event: RECEIVED + event.__name__ for step in tracker.steps for event in step[1:] if event}
+    times = {event: received[text].at for event, text in replaced.items() if text in received}
+    for step in tracker.steps:
+        times |= _publication_times(step, trails.get(step.action.participant), timeline.state)
+    # A participant also reports a compensation if it had nothing to undo. The event's name would suggest an effect.
+    empty = {step.compensated: step.action.participant for step in tracker.steps if step.completed not in times}
+    entries = [entry for entry in timeline.entries if entry.description not in replaced.values()]
+    for stage, step in enumerate(tracker.steps):
+        for event in filter(times.__contains__, step[1:]):
+            text = "passed the compensation on" if event in empty else f"published {event.__name__}"
+            if trigger := _find_trigger(tracker, stage, event, times):
+                name = f"{empty[trigger]}'s event" if trigger in empty else trigger.__name__
+                text = f"reacted to {name}, {text}"
+            detail = own.detail if (own := received.get(replaced[event])) else ""
+            entries.append(TimelineEntry(times[event], step.action.participant, text, detail=detail, kind=MESSAGE))
+    return replace(timeline, entries=tuple(entries))
+
+
+def _publication_times(step: TrackedStep, trail: AuditTrail | DockyardError | None, state: str) -> dict[Any, datetime]:
+    """Return when a participant published each type of event for its step, according to its audit trail."""
+    times = {}
+    for record in trail.events if isinstance(trail, AuditTrail) else ():
+        if record.operation is Operation.DO:
+            pending = step.pending if record.description == f"{record.step} pending" else None
+            event = {TrailOutcome.APPLIED: step.completed, TrailOutcome.REJECTED: step.rejected}.get(
+                record.outcome, pending
+            )
+        else:  # Only an orchestrated saga undoes a completed choreography, and its commands publish no event.
+            is_undone = record.outcome in {TrailOutcome.APPLIED, TrailOutcome.NO_EFFECT}
+            event = step.compensated if is_undone and state != "completed" else None
+        if event and record.step == step.action.name:
+            times[event] = record.at
+    return times
+
+
+def _find_trigger(tracker: ChoreographyTracker, stage: int, event: type, times: Mapping[Any, datetime]) -> type | None:
+    """Return the event to which a step's participant reacted with `event`, or None if that is not known."""
+    steps = tracker.steps
+    if not tracker.is_chain:
+        return None
+    if event is not steps[stage].compensated:
+        return steps[stage - 1].completed if stage else tracker.start_event
+    if stage == len(steps) - 1:
+        return tracker.abort_event
+    candidates = steps[stage + 1].rejected, steps[stage + 1].compensated
+    return min(filter(times.__contains__, candidates), key=times.__getitem__, default=None)

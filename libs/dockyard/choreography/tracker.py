@@ -49,12 +49,13 @@ log = get_logger(__name__)
 
 
 class TrackedStep(NamedTuple):
-    """A participant's action, and the type of the event that reports each of its outcomes."""
+    """A participant's action, and the type of the event that reports each of its outcomes, or that it is pending."""
 
     action: Action[Any, Any]
     completed: type[Any]
     rejected: type[Any]
     compensated: type[Any] | None = None
+    pending: type[Any] | None = None
 
 
 class _Start(NamedTuple):
@@ -99,6 +100,9 @@ class ChoreographyTracker:
         abort_event: The type of the event that `on_abort` publishes.
         steps: The participants' steps, in order, for the timeline and for checking an operator's evidence. Each
             participant must be a peer of the service.
+        is_chain: True if each step runs on the previous one's `completed` event, and is compensated on the next one's
+            `rejected` or `compensated` event. For the first and the last step, these are the start and the abort event.
+            The timeline then names the event to which each participant reacted. Defaults to False.
         timeout_seconds: How long the next event may take, or a function that returns it. Defaults to 30.
         timeout_code: The failure code of a choreography that has missed that timeout.
         describe: Returns the detail that the timeline shows for an event. By default there is none. If it raises,
@@ -112,6 +116,7 @@ class ChoreographyTracker:
         start_event: type,
         abort_event: type,
         steps: Sequence[TrackedStep],
+        is_chain: bool = False,
         timeout_seconds: float | Callable[[], float] = 30.0,
         timeout_code: str = "choreography-timed-out",
         describe: Callable[[Any], str] = lambda _: "",
@@ -119,7 +124,8 @@ class ChoreographyTracker:
         self.kind = KEYWORD.check("kind", kind)
         self.start_event = start_event
         self.steps = tuple(steps)
-        self._abort_event = abort_event
+        self.is_chain = is_chain
+        self.abort_event = abort_event
         self._timeout_seconds = timeout_seconds
         self._timeout_code = timeout_code
         self._describe = describe
@@ -212,7 +218,7 @@ class ChoreographyTracker:
         if row.status == ENDED:
             return False
         await _invoke_hook(self._on_abort, tx, transaction_id, failure)
-        values = {"id": transaction_id, "code": failure.code, "event": self._abort_event.__name__}
+        values = {"id": transaction_id, "code": failure.code, "event": self.abort_event.__name__}
         self._set_timers(tx.unit, await tx.connection.execute(sql.ABORT, {**values, **self._values(tx.unit)}))
         return True
 

@@ -62,7 +62,8 @@ class StepPrinter:
         time = "" if is_placeholder else f"{max(elapsed_ms, 0):,.0f} ms"
         columns = f"{time:>{TIME_WIDTH}}  {entry['service']:{SERVICE_WIDTH}}  "
         text = f"attempt {entry['attempt']}: {entry['description']}" if entry["attempt"] else entry["description"]
-        detail = f" ({entry['detail']})" if entry["detail"] else ""
+        # The line before a reaction has the same facts, and its own detail arrives only with the event.
+        detail = f" ({entry['detail']})" if entry["detail"] and not text.startswith("reacted to ") else ""
         print_text(columns + text + detail, "yellow" if entry["attempt"] or is_placeholder else "", len(columns))
 
 

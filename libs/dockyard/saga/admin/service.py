@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol, runtime_checkable
 
 from sqlalchemy import text
 
@@ -56,7 +56,7 @@ from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import transaction_id_of
 from dockyard.saga.runtime import CoordinatorRuntime, other_steps_error, participants_of
 from dockyard.saga.timeline import SagaTarget, build_timeline, describe_progress, summarise
-from dockyard.saga.timeline_entries import count_outside_failures, mark_undone_effects
+from dockyard.saga.timeline_entries import Trails, count_outside_failures, mark_undone_effects
 from dockyard.saga.versions import list_unfinished
 from dockyard.saga.waits import SignalOutcome
 from dockyard.telemetry.logs import get_logger
@@ -151,6 +151,13 @@ class _Applied:
     outcome: str
     expected: Sequence[ExpectedEffect] = ()
     step: str = ""
+
+
+@runtime_checkable
+class _ChoreographySource(Protocol):
+    """A source whose timelines also depend on the participants' audit trails."""
+
+    def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline: ...
 
 
 class DistributedTransactionAdmin:
@@ -258,6 +265,8 @@ class DistributedTransactionAdmin:
         knows_all_steps = has_saga and len(definitions) == len(sagas)
         participants = participants_of(*definitions) if knows_all_steps else self._participants
         trails = await self._fetch_trails(participants, transaction_id, context.settings.audit_trail_timeout_seconds)
+        if own and isinstance(self._source, _ChoreographySource):
+            own = self._source.add_reactions(own, trails)
         plans = [(stored, SagaTarget.of(saga, stored).saga.plan if saga else None) for stored, saga in sagas]
         timeline = build_timeline(context.name, own, plans, trails, context.clock.now())
         steps = mark_undone_effects(timeline.steps, trails)
@@ -268,7 +277,8 @@ class DistributedTransactionAdmin:
                 steps = mark_undone_effects(steps, trails, target.saga.plan, stored.records)
         has_waits = any(saga is None or saga.plan.signal_steps for _, saga in sagas)
         entries = [*timeline.entries, *(await self._list_signals(saga_ids) if has_waits else ())]
-        entries.sort(key=lambda entry: entry.at)
+        # A published event has the time of the effect that it reports, and follows it.
+        entries.sort(key=lambda entry: (entry.at, entry.kind is TimelineEntryKind.MESSAGE))
         return replace(timeline, entries=tuple(entries), steps=count_outside_failures(steps, trails))
 
     async def _list_signals(self, saga_ids: Sequence[str]) -> list[TimelineEntry]:
@@ -394,9 +404,7 @@ class DistributedTransactionAdmin:
         trails = await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
         return {name: EffectsReport.of(name, trail) for name, trail in trails.items()}
 
-    async def _fetch_trails(
-        self, participants: Sequence[str], transaction_id: str, timeout_seconds: float
-    ) -> Mapping[str, AuditTrail | DockyardError]:
+    async def _fetch_trails(self, participants: Sequence[str], transaction_id: str, timeout_seconds: float) -> Trails:
         """Ask the participants concurrently, and return each one's audit trail or error."""
         request = participant_pb2.GetTrailRequest(transaction_id=transaction_id)
 

@@ -203,7 +203,7 @@ class TimelineEntryKind(StrEnum):
     Attributes:
         EVENT: The coordinating service's own event.
         LOG: An attempt or its result, from the saga log. Also a participant's failed attempt of an outside call.
-        MESSAGE: A message that the service published or consumed.
+        MESSAGE: An event of a choreography, at the service that published it. If that is unknown, at its consumer.
         EFFECT: A participant's audit trail.
         UNAVAILABLE: A placeholder for an audit trail that could not be fetched. It has the time of the query.
         PURGED: A placeholder for records that were deleted after their retention period. It has the time of the query.

@@ -477,7 +477,7 @@ class TimelineEntry(_message.Message):
     detail: _builtins.str
     kind: _builtins.str
     """The source of the entry: "event" (the order's event stream), "log" (the coordinator's saga log), "message"
-    (published or received by the order service) or "effect" (a participant's own record). "unavailable" and "purged"
+    (an event that the service has published) or "effect" (a participant's own record). "unavailable" and "purged"
     mark missing entries: the service could not be reached, or the retention period has passed.
     """
     @_builtins.property
