@@ -18,6 +18,7 @@ from .errors import RequestInProgressError as RequestInProgressError
 from .errors import StartupError as StartupError
 from .errors import UnauthenticatedError as UnauthenticatedError
 from .errors import UnavailableError as UnavailableError
+from .errors import format_error as format_error
 from .eventsourcing.aggregate import Aggregate as Aggregate
 from .eventsourcing.events import RecordedEvent as RecordedEvent
 from .eventsourcing.events import event as event

@@ -117,6 +117,33 @@ class RequestInProgressError(ConflictError):
     default_code = "request-in-progress"
 
 
+# The default codes that only name a class of errors, and the words to show if there is no message.
+_GENERIC_CODES = {
+    "rejected": "a service refused the request",
+    "conflict": "the current state forbids the request",
+    "not-found": "a resource does not exist",
+    "unavailable": "a service was unavailable",
+    "in-doubt": "the outcome of a request is unknown",
+    "internal": "a service failed unexpectedly",
+}
+
+
+def format_error(code: str, message: str = "") -> str:
+    """Format an error for people, such as "no-rooms: no room is free".
+
+    A default code such as `rejected` or `unavailable` is no reason, so it is never shown. The message stands alone
+    then, or if it is empty, a few words that explain the code.
+    """
+    if code in _GENERIC_CODES:
+        return message or _GENERIC_CODES[code]
+    return f"{code}: {message}" if message else code
+
+
+def format_rejection(subject: str, code: str) -> str:
+    """Say that something was rejected, such as "book rejected: no-rooms". Like `format_error`, omit a default code."""
+    return f"{subject} rejected" if code in _GENERIC_CODES else f"{subject} rejected: {code}"
+
+
 # The delay for a retryable error that does not specify its own.
 DEFAULT_RETRY_AFTER_SECONDS = 1.0
 

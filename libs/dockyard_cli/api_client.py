@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import httpx
 import typer
 
-from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError
+from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError, format_error
 from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard_cli.credentials import bearer_headers, describe_token_problem, environment_token, tls_verify
 from dockyard_cli.local.options import PlatformOptions
@@ -61,7 +61,7 @@ class ApiResponseError(DockyardError):
             details = {"try again in": f"{self.retry_after_seconds:.0f} s"}
         hints = [describe_token_problem()] if self.code in TOKEN_ERROR_CODES else []
         suffix = "; ".join([*(f"{name} {value}" for name, value in details.items()), *hints])
-        return f"{self.code}: {self.message} (HTTP {self.details['status']}){suffix and f'; {suffix}'}"
+        return f"{format_error(self.code, self.message)} (HTTP {self.details['status']}){suffix and f'; {suffix}'}"
 
 
 def find_platform(home: Path) -> PlatformEndpoints:

@@ -10,7 +10,7 @@ from typing import Literal
 
 from sqlalchemy import ColumnElement, false, or_, select
 
-from dockyard import ConflictError, NotFoundError, Transaction
+from dockyard import ConflictError, NotFoundError, Transaction, format_error
 from dockyard.saga import (
     DistributedTransactionQuery,
     DistributedTransactionSummary,
@@ -138,7 +138,7 @@ def _summarise_decided(order_id: str, order: Order | OrderRow, *, was_confirmed:
         status="ended",
         state="failed" if order.coordination == NAIVE and not was_confirmed else "",  # Nothing was compensated.
         phase="ended",
-        reason=f"{order.status}: {order.reason}" if order.reason else str(order.status),
+        reason=f"{order.status}: {format_error(order.reason)}" if order.reason else str(order.status),
         started_at=order.placed_at,
         since=order.updated_at,
         failure="" if was_confirmed else order.reason,

@@ -36,7 +36,7 @@ OPERATOR_ACTION = re.compile(
     r"(resumed|closed|\S+ skipped|\S+ signalled|outside call for .+? (retried|resolved as \S+)) by "
 )
 # The description of an entry whose detail is an error's message. It ends with the code, if there is one.
-ERROR_ENTRY = re.compile(r".*parked|taken over .*|.* abandoned|.* (?:rejected|started): (?P<code>.*)")
+ERROR_ENTRY = re.compile(r".*parked|taken over .*|.* abandoned|.* (?:rejected|started)(?:: (?P<code>.*))?")
 
 
 def hide_internal_message(event: RecordedEvent) -> RecordedEvent:

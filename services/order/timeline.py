@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from dockyard import RecordedEvent
+from dockyard import RecordedEvent, format_error
 from dockyard.saga import Timeline, TimelineEntry, TimelineEntryKind
 from order import domain
 from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
@@ -67,7 +67,8 @@ def _describe(event: object) -> str:
             | domain.CheckoutAborted(code=code, message=message)
             | domain.CancelRejected(code=code, message=message)
         ):
-            return f"{code}: {message}" if message else code
+            # The message never stands alone, because a customer may see only what precedes it.
+            return f"{format_error(code)}: {message}" if message else format_error(code)
         case domain.CancelRequested(reason=reason) | domain.OrderCancelled(reason=reason):
             return reason
         case domain.OrderShipped(shipment_id=shipment_id):

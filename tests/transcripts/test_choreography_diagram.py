@@ -5,7 +5,7 @@ With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the diagram in docs/coordination.md is 
 
 import os
 
-from dockyard.choreography import validate_rules
+from dockyard.choreography import ActionRule, CompensationRule, validate_rules
 from dockyard.choreography.declarations import get_publications
 from dockyard.choreography.flow import render_diagram
 from shop.checkout_steps import CONFIRMING_EVENTS, INITIAL_EVENTS, PENDING_EVENTS, REJECTING_EVENTS, STEPS
@@ -25,6 +25,16 @@ def test_each_participant_publishes_the_events_of_its_step() -> None:
     reported = {(rule.action, publish.event_type) for rule in RULES for publish in get_publications(rule)}
     outcomes = {(action, event) for action, *events in STEPS for event in events}
     assert outcomes <= reported and {event for _, event in reported - outcomes} == {*PENDING_EVENTS}
+
+
+def test_the_rules_form_the_chain_that_timelines_describe() -> None:
+    """The order service passes `is_chain` to its tracker."""
+    start, abort = INITIAL_EVENTS
+    forward = [{start}, *({step.completed} for step in STEPS[:-1])]
+    back = [*({step.rejected, step.compensated} for step in STEPS[1:]), {abort}]
+    for kind, expected in ((ActionRule, forward), (CompensationRule, back)):
+        rules = [rule for rule in RULES if isinstance(rule, kind)]
+        assert [{rule.on for rule in rules if rule.action == step.action} for step in STEPS] == expected
 
 
 def test_documented_diagram_matches_the_rules() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, RUNNING, WAITING
 from dockyard.choreography.tracker import ChoreographyTracker, TrackedStep
 from dockyard.db.connection import Row
-from dockyard.errors import DockyardError
+from dockyard.errors import format_error
 from dockyard.execution.barrier import Operation
 from dockyard.participant.audit_trail import AuditTrail, TrailOutcome
 from dockyard.saga.admin.types import (
@@ -48,7 +48,7 @@ def summarise(row: Row) -> DistributedTransactionSummary:
         waits_for=awaited,
         started_at=row.started_at,
         since=row.last_progress_at,
-        failure=row.failure_code,
+        failure=format_error(row.failure_code),
         wake_at=row.deadline_at if row.status == WAITING else None,
     )
 
@@ -121,7 +121,8 @@ def _lifecycle_entries(service: str, row: Row) -> Iterator[TimelineEntry]:
     if row.aborted_at:
         yield TimelineEntry(row.aborted_at, service, f"{row.kind} aborted")
     if row.outcome:
-        yield TimelineEntry(row.last_progress_at, service, f"{row.kind} ended: {row.outcome}", detail=row.failure_code)
+        reason = format_error(row.failure_code)
+        yield TimelineEntry(row.last_progress_at, service, f"{row.kind} ended: {row.outcome}", detail=reason)
 
 
 def _consumed_entries(service: str, events: Sequence[Row]) -> Iterator[TimelineEntry]:
@@ -139,15 +140,14 @@ def credit_reactions(tracker: ChoreographyTracker, timeline: Timeline, trails: T
     received = {entry.description: entry for entry in reversed(timeline.entries)}
     replaced = {event: RECEIVED + event.__name__ for step in tracker.steps for event in step[1:] if event}
     times = {event: received[text].at for event, text in replaced.items() if text in received}
-    for step in tracker.steps:
-        times |= _publication_times(step, trails.get(step.action.participant), timeline.state)
+    times.update(item for step in tracker.steps for item in _list_published(step, trails, timeline.state))
     # A participant also reports a compensation if it had nothing to undo. The event's name would suggest an effect.
     empty = {step.compensated: step.action.participant for step in tracker.steps if step.completed not in times}
     entries = [entry for entry in timeline.entries if entry.description not in replaced.values()]
     for stage, step in enumerate(tracker.steps):
         for event in filter(times.__contains__, step[1:]):
             text = "passed the compensation on" if event in empty else f"published {event.__name__}"
-            if trigger := _find_trigger(tracker, stage, event, times):
+            if tracker.is_chain and (trigger := _find_trigger(tracker, stage, event, times)):
                 name = f"{empty[trigger]}'s event" if trigger in empty else trigger.__name__
                 text = f"reacted to {name}, {text}"
             detail = own.detail if (own := received.get(replaced[event])) else ""
@@ -155,28 +155,25 @@ def credit_reactions(tracker: ChoreographyTracker, timeline: Timeline, trails: T
     return replace(timeline, entries=tuple(entries))
 
 
-def _publication_times(step: TrackedStep, trail: AuditTrail | DockyardError | None, state: str) -> dict[Any, datetime]:
-    """Return when a participant published each type of event for its step, according to its audit trail."""
-    times = {}
+def _list_published(step: TrackedStep, trails: Trails, state: str) -> Iterator[tuple[type, datetime]]:
+    """Yield the type and the time of each event that a step has published, according to its audit trail."""
+    trail = trails.get(step.action.participant)
+    forward = {TrailOutcome.APPLIED: step.completed, TrailOutcome.REJECTED: step.rejected}
+    # Only an orchestrated saga undoes a completed choreography, and its commands publish no event.
+    compensated = None if state == "completed" else step.compensated
+    back = {TrailOutcome.APPLIED: compensated, TrailOutcome.NO_EFFECT: compensated}
     for record in trail.events if isinstance(trail, AuditTrail) else ():
-        if record.operation is Operation.DO:
-            pending = step.pending if record.description == f"{record.step} pending" else None
-            event = {TrailOutcome.APPLIED: step.completed, TrailOutcome.REJECTED: step.rejected}.get(
-                record.outcome, pending
-            )
-        else:  # Only an orchestrated saga undoes a completed choreography, and its commands publish no event.
-            is_undone = record.outcome in {TrailOutcome.APPLIED, TrailOutcome.NO_EFFECT}
-            event = step.compensated if is_undone and state != "completed" else None
+        pending = step.pending if record.description == f"{record.step} pending" else None
+        event = (forward if record.operation is Operation.DO else back).get(record.outcome, pending)
         if event and record.step == step.action.name:
-            times[event] = record.at
-    return times
+            yield event, record.at
 
 
 def _find_trigger(tracker: ChoreographyTracker, stage: int, event: type, times: Mapping[Any, datetime]) -> type | None:
-    """Return the event to which a step's participant reacted with `event`, or None if that is not known."""
+    """Return the event to which a step of a chain reacted with `event`, or None if that is not known."""
     steps = tracker.steps
-    if not tracker.is_chain:
-        return None
+    if steps[stage].pending in times and event in {steps[stage].completed, steps[stage].rejected}:
+        return None  # An outside system or a compensation has ended the wait.
     if event is not steps[stage].compensated:
         return steps[stage - 1].completed if stage else tracker.start_event
     if stage == len(steps) - 1:

@@ -29,6 +29,7 @@ from dockyard.errors import (
     NotRepeatableError,
     UnavailableError,
     UnknownContractError,
+    format_error,
 )
 from dockyard.jobs import table
 from dockyard.jobs.retry_rule import (
@@ -414,8 +415,8 @@ def _find_cause(kind: JobKind, error: Exception, *, others_succeed: bool) -> Fai
 def _describe(error: Exception) -> str:
     if isinstance(error, httpx.HTTPStatusError):
         return describe_without_text(error)
-    description = f"{error.code}: {error.message}" if isinstance(error, InDoubtError) else describe_exception(error)
-    return to_safe_text(description, table.ERROR_LENGTH_MAX)
+    message = format_error(error.code, error.message) if isinstance(error, InDoubtError) else describe_exception(error)
+    return to_safe_text(message, table.ERROR_LENGTH_MAX)
 
 
 def _log_fields(failed: _FailedJob) -> dict[str, object]:

@@ -14,7 +14,7 @@ from sqlalchemy import text
 
 from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.connection import Connection
-from dockyard.errors import DockyardError
+from dockyard.errors import DockyardError, format_rejection
 from dockyard.execution.barrier import Operation
 from dockyard.execution.postgres_barrier import may_be_purged_sql
 from dockyard.execution.results import CANCELLED_IN_DOUBT, PendingAnswer, StoredResult
@@ -271,7 +271,7 @@ class _StepRecords:
         if _is_cancelled_in_doubt(record):
             return TrailOutcome.UNKNOWN, f"{noun} abandoned", result.message
         if result.code:
-            return TrailOutcome.REJECTED, f"{noun} rejected: {result.code}", result.message
+            return TrailOutcome.REJECTED, format_rejection(noun, result.code), result.message
         if operation is Operation.CONFIRM and not self._is_confirmed():
             return TrailOutcome.NO_EFFECT, f"nothing to confirm for {self.step}", ""
         if result.payload is None:

@@ -48,6 +48,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dockyard.core.execution_mode import ExecutionMode
+from dockyard.errors import format_error
 from dockyard.jobs.retry_rule import AttemptFailure, FailureCause, FailureLimits, RetryPolicy, decide_retry
 from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
@@ -614,7 +615,7 @@ def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
 def _describe_cause(step_state: SagaStepState) -> str:
     if step_state.code == REQUEST_FAILED:
         return f"{REQUEST_FAILED}: {step_state.message}"
-    return step_state.message or step_state.code
+    return step_state.message or format_error(step_state.code)
 
 
 def _do_instruction(step: Step, step_state: SagaStepState) -> DoStepInstruction:

@@ -23,6 +23,7 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
     UnknownContractError,
+    format_error,
 )
 from dockyard.execution.barrier import Operation
 from dockyard.execution.executor import QUEUE_TIMEOUT
@@ -264,7 +265,7 @@ class StepInvoker:
             try:
                 await self._execute(hook, attempt)
             except DockyardError as error:
-                problem = to_safe_text(f"{error.code}: {hook.name} failed: {error.message}")
+                problem = to_safe_text(format_error(error.code, f"{hook.name} failed: {error.message}"))
                 return StepFailed(step.name, attempt.number, FaultKind.IN_DOUBT, problem)
         return StepPending(step.name, message, until, details)
 
@@ -289,7 +290,7 @@ class StepInvoker:
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.declared_name}.do", error, started_at)
             had_no_effect = kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
-            message = error.message if had_no_effect else f"{error.code}: {error.message}"
+            message = error.message if had_no_effect else format_error(error.code, error.message)
             awaits_rollout = may_wait and error.code == UnknownContractError.default_code
             return StepFailed(
                 step.name,
@@ -308,7 +309,7 @@ class StepInvoker:
             result = await self._perform(step, state, attempt)
         except DockyardError as error:
             kind = self._classifier.classify(f"{step.declared_name}.undo", error, started_at)
-            message = to_safe_text(f"{error.code}: {error.message}")
+            message = to_safe_text(format_error(error.code, error.message))
             return UndoFailed(step.name, attempt.number, message, kind, requested_wait_seconds(error))
         return UndoDone(step.name, result)
 

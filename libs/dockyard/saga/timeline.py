@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import cast
 
 from dockyard.core.execution_mode import ExecutionMode
-from dockyard.errors import DockyardError
+from dockyard.errors import DockyardError, format_error
 from dockyard.execution.barrier import Operation
 from dockyard.participant.audit_trail import AuditTrail
 from dockyard.saga.admin.signals import describe_type
@@ -182,7 +182,7 @@ def _describe_stored_state(stored: StoredSaga, state: SagaState) -> str:
 
 def _describe_failure(state: SagaState) -> str:
     if state.undo is not None:
-        return ": ".join(filter(None, (state.undo.code, state.undo.message)))
+        return format_error(state.undo.code, state.undo.message)
     return f"{FORCE_CLOSED}: closed by an operator" if state.outcome == FORCED else ""
 
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from dockyard.core.execution_mode import UNDO_WORDS, ExecutionMode, UndoWords
-from dockyard.errors import DockyardError
+from dockyard.errors import DockyardError, format_error, format_rejection
 from dockyard.execution.barrier import Operation
 from dockyard.participant.action import format_fields
 from dockyard.participant.audit_trail import AuditTrail, TrailOutcome
@@ -24,6 +24,7 @@ from dockyard.saga.log_entries import (
     ConditionDecided,
     DefaultUsed,
     Ended,
+    FaultKind,
     ForceClosed,
     ItemsDecided,
     Parked,
@@ -136,7 +137,8 @@ def _trail_entries(
     service: str, trail: AuditTrail | DockyardError, logged_undos: set[_CommandId], now: datetime
 ) -> Iterator[TimelineEntry]:
     if isinstance(trail, DockyardError):
-        yield TimelineEntry(now, service, "unavailable", detail=trail.message, kind=TimelineEntryKind.UNAVAILABLE)
+        kind = TimelineEntryKind.UNAVAILABLE
+        yield TimelineEntry(now, service, "records could not be read", detail=trail.message, kind=kind)
         return
     for event in trail.events:
         # After a rollback, only the log may know whether there was something to roll back.
@@ -253,15 +255,16 @@ class _LogDescriber:
             case StepDone(step=step, result=result):
                 return f"{step} done", step, 0, self._describe_result(step, result)
             case StepRejected(step=step, code=code, message=message):
-                return f"{step} rejected: {code}", step, 0, message
+                return format_rejection(step, code), step, 0, message
             case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
-                return f"{step} failed: {kind}", step, attempt, message
+                effect = " without effect" if kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED} else ", outcome unknown"
+                return f"{step} failed{effect}", step, attempt, message
             case PivotDecided(step=step):
                 detail = f"if this step succeeds, no step will be {UNDO_WORDS[self._mode].participle}"
                 return f"pivot reached: {step}", step, 0, detail
             case UndoDecided(step=step, code=code, message=message):
                 detail = "" if message in self._rejections else message
-                return f"{UNDO_WORDS[self._mode].noun} started: {code}", step, 0, detail
+                return f"{UNDO_WORDS[self._mode].noun} started: {format_error(code)}", step, 0, detail
             case UndoDone(step=step, result=result):
                 return self._describe_undo(step), step, 0, format_fields(result)
             case UndoFailed(step=step, attempt=attempt, message=message):

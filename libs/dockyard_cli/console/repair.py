@@ -11,7 +11,7 @@ from urllib.parse import quote
 from fastapi import APIRouter, Form, Response
 from pydantic import BaseModel, Field
 
-from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError
+from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, format_error
 from dockyard_cli.admin_api import TRANSACTIONS_PATH, parse_object, transaction_path
 from dockyard_cli.bulk_admin_actions import CONCURRENCY, FILTERS, PAGE_SIZE
 from dockyard_cli.console.admin_client import AdminClient
@@ -180,7 +180,7 @@ async def _for_each(targets: Sequence[str], function: Callable[[str, str], Await
             try:
                 return TargetResult(service, key, await function(service, key))
             except DockyardError as error:
-                return TargetResult(service, key, f"{error.code}: {error.message}", is_error=True)
+                return TargetResult(service, key, format_error(error.code, error.message), is_error=True)
 
     return await asyncio.gather(*map(run, dict.fromkeys(targets)))
 

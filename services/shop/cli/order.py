@@ -11,7 +11,7 @@ from urllib.parse import quote
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard import RejectedError
+from dockyard import RejectedError, format_error
 from dockyard_cli import (
     EXIT_FAILED,
     EXIT_PENDING,
@@ -145,7 +145,7 @@ def cancel(
         last = client.request("GET", f"{_order_path(order_id)}/history")["events"][-1]
         if last["type"] == "CancelRejected":
             raise RejectedError(
-                f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['code']}",
+                f"{order_id} cannot be cancelled and stays {order['status']}: {format_error(last['data']['code'])}",
                 code="cancel-rejected",
             )
     print_result(order, as_json, lambda: _order_table([order]))
@@ -243,7 +243,7 @@ def _parse_line(text: str) -> dict[str, Any]:
 def _order_table(orders: list[dict[str, Any]]) -> ResponsiveTable:
     table = ResponsiveTable("order", "status", "customer", "lines", "total", "placed")
     for order in orders:
-        status = f"{order['status']}: {order['reason']}" if order["reason"] else order["status"]
+        status = f"{order['status']}: {format_error(order['reason'])}" if order["reason"] else order["status"]
         if order.get("payment_confirmation"):
             status = f"{status}, waits for the customer"
         if order["parked_reason"]:

@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import quote
 
-from dockyard import ConflictError, UnavailableError
+from dockyard import ConflictError, UnavailableError, format_error
 from dockyard_cli import ApiResponseError, RetryingHttpClient
 from shop.scopes import DISPATCH, ORDERS
 
@@ -43,7 +43,8 @@ def _check_confirmed(order: dict[str, Any]) -> None:
         raise ConflictError(f"order {order_id} has already been shipped", code="already-shipped")
     if status != "confirmed":
         raise ConflictError(
-            f"order {order_id} was {status} ({order['reason']}) and cannot be shipped", code=f"already-{status}"
+            f"order {order_id} was {status} ({format_error(order['reason'])}) and cannot be shipped",
+            code=f"already-{status}",
         )
 
 

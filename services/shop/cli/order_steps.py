@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from dockyard import UnavailableError
+from dockyard import UnavailableError, format_error
 from dockyard_cli import (
     find_platform,
     format_timestamp,
@@ -46,13 +46,16 @@ class StepPrinter:
         self._start = datetime.fromisoformat(placed_at)
         self._printed: Counter[tuple[str, str, int]] = Counter()
 
-    def print_new(self, entries: Sequence[Json]) -> None:
-        """Print the entries that earlier calls did not. The time of an entry can change, so it is not compared."""
+    def print_new(self, entries: Sequence[Json], *, is_last: bool = False) -> None:
+        """Print the entries that earlier calls did not. The time of an entry can change, so it is not compared.
+
+        Records that could not be read may be in the next version, so only the last call mentions them.
+        """
         seen: Counter[tuple[str, str, int]] = Counter()
         for entry in entries:
             key = entry["service"], entry["description"], entry["attempt"]
             seen[key] += 1
-            if seen[key] > self._printed[key]:
+            if is_last if entry["kind"] in PLACEHOLDER_KINDS else seen[key] > self._printed[key]:
                 self._print(entry)
         self._printed |= seen
 
@@ -91,6 +94,8 @@ def follow_order(
         print_text(MODE_DESCRIPTIONS[order["coordination"]])
         print_text("")
     order, timeline = asyncio.run(_poll(client, order, wait_seconds, printer))
+    if printer:
+        printer.print_new(timeline.get("entries", ()), is_last=True)
     print_text("")
     _print_outcome(order, timeline)
     if home:
@@ -132,7 +137,7 @@ def describe_confirmation(order: Json) -> list[str]:
 
 
 def _print_outcome(order: Json, timeline: Json) -> None:
-    reason = f": {order['reason']}" if order["reason"] else "."
+    reason = f": {format_error(order['reason'])}" if order["reason"] else "."
     style = {"pending": "yellow", "rejected": "red", "cancelled": "red"}.get(order["status"], "green")
     print_text(f"The order is {order['status']}{reason}", f"bold {style}")
     for line in describe_confirmation(order):

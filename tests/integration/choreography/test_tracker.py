@@ -122,9 +122,14 @@ async def test_a_wait_times_out_and_a_late_success_does_not_revive_it(trips: Run
     await deliver(service, ROOMS, (stay_id, RoomReleased(code="wait-timed-out")))
     timeline = await get(trips, f"{stay_id}/timeline")
     assert [entry["description"] for entry in timeline["entries"] if entry["service"] == "trips"] == [
-        *("stay started", "received RoomPending", "stay aborted", "received RoomPending", "received RoomReserved"),
-        *("received RoomReleased", "stay ended: compensated"),
+        *("stay started", "received RoomPending", "stay aborted", "received RoomPending"),
+        "stay ended: compensated",
     ]
+    assert [
+        entry["description"]
+        for entry in timeline["entries"]
+        if (entry["service"], entry["kind"]) == ("hotels", "message")
+    ] == ["published RoomReserved", "published RoomReleased"]
 
 
 async def test_only_the_named_events_end_a_wait_and_the_timeout_then_applies_again(trips: RunningService) -> None:

@@ -89,7 +89,7 @@ async def test_parked_reason_is_available_to_the_services_own_queries(trips: Tri
     async with trips.service.session() as session:
         reasons = [await session.scalar(select(trips.sagas.parked_reason(literal(key)))) for key in (booked, other)]
 
-    assert reasons == ["step undo-send-voucher failed 2 times: internal: the server failed", None]
+    assert reasons == ["step undo-send-voucher failed 2 times: the server failed", None]
 
 
 async def test_saga_of_an_undeclared_version_or_with_an_unreadable_log_is_unavailable(

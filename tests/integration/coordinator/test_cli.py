@@ -89,7 +89,7 @@ async def test_rejected_action_prints_the_service_error(
         "steps-outstanding: steps may be outstanding: compensation of reserve-room"
     )
     assert "already-compensating" in await cli.run_failing(1, "compensate", t1, *AUDIT_ARGS)
-    assert "not-found" in await cli.run_failing(1, "show", "trip_404")
+    assert "trip_404 not found" in await cli.run_failing(1, "show", "trip_404")
     assert "--reason" in await cli.run_failing(2, "retry", t1)
     assert "--evidence" in await cli.run_failing(2, "skip", t1, *AUDIT_ARGS)
     assert [item["action_type"] for item in (await trips.get("/actions"))["actions"]] == [

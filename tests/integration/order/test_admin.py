@@ -268,8 +268,8 @@ async def test_timeline_follows_a_choreography_until_it_is_purged(operator: Oper
     await consume(orders, stock_returned(order_id))
     assert await operator.progress(order_id) == ("compensated", "")
     assert set(await operator.descriptions(order_id)) == {
-        *("published OrderPlaced", "received StockDeducted", "CancelRequested"),
-        *("published CheckoutAborted", "received StockReturned", "OrderCancelled"),
+        *("published OrderPlaced", "reacted to OrderPlaced, published StockDeducted", "CancelRequested"),
+        *("published CheckoutAborted", "published StockReturned", "OrderCancelled"),
     }
 
     await orders.rows("DELETE FROM dockyard.tracked_choreographies")

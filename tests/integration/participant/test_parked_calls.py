@@ -70,7 +70,7 @@ async def test_a_refused_call_is_parked_and_visible_until_an_operator_retries_it
     assert len(visas.consulate.calls) == calls_made
 
     (call,) = await list_calls(visas.running, "")
-    assert (call["subject"], call["type"], call["error"]) == ("t1", "apply execute", "in-doubt: 403")
+    assert (call["subject"], call["type"], call["error"]) == ("t1", "apply execute", "403")
     assert await visas.running.rows(COUNT_EXTERNAL_CALLS.text) == [(0,)]
     assert [row[:2] for row in await visas.running.rows(SELECT_DEAD_LETTERS.text)] == [("call:apply", "t1")]
     runtime = visas.running.context.get(ParticipantRuntime)

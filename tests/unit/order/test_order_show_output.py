@@ -36,8 +36,8 @@ def make_timeline(**overrides: Any) -> dict[str, Any]:
     entries = [
         make_entry("00", "order", "OrderPlaced", "event"),
         make_entry("00.012345", "payment", "card authorised", "effect"),
-        make_entry("01.500", "inventory", "hold-stock failed: unavailable", "log", attempt=2),
-        make_entry("05", "inventory", "unavailable", "unavailable", detail="timeout"),
+        make_entry("01.500", "inventory", "hold-stock failed without effect", "log", attempt=2),
+        make_entry("05", "inventory", "records could not be read", "unavailable", detail="timeout"),
     ]
     defaults: dict[str, Any] = {
         "trace_id": TRACE_ID,
@@ -61,8 +61,8 @@ def test_entries_show_their_offset_except_for_unavailable_services() -> None:
     lines = render(make_timeline())
     assert ["tcc order, running; started 2026-01-31 12:00:00 UTC"] in lines
     assert ["12", "payment", "card authorised"] in [line[:3] for line in lines]
-    assert ["1,500", "inventory", "hold-stock failed: unavailable", "2"] in [line[:4] for line in lines]
-    assert ["inventory", "unavailable", "timeout"] in lines
+    assert ["1,500", "inventory", "hold-stock failed without effect", "2"] in [line[:4] for line in lines]
+    assert ["inventory", "records could not be read", "timeout"] in lines
 
 
 def test_output_includes_the_trace_id_and_command() -> None:

@@ -46,7 +46,7 @@ def test_the_errors_of_failed_attempts_are_hidden() -> None:
     at, error = datetime(2026, 1, 31, tzinfo=UTC), "cannot connect to 10.0.0.7:8443"
     entries = (
         TimelineEntry(at, "payment", "outside call for charge failed", "charge", 1, error, TimelineEntryKind.LOG),
-        TimelineEntry(at, "shipping", "unavailable", detail=error, kind=TimelineEntryKind.UNAVAILABLE),
+        TimelineEntry(at, "shipping", "records could not be read", detail=error, kind=TimelineEntryKind.UNAVAILABLE),
     )
     waits_for = f"book-shipment (attempt 2): {error}"
     timeline = Timeline(
@@ -59,7 +59,7 @@ def test_the_errors_of_failed_attempts_are_hidden() -> None:
     assert shown.waits_for == "book-shipment (attempt 2)"
     assert [(entry.description, entry.attempt) for entry in shown.entries] == [
         ("outside call for charge failed", 1),
-        ("unavailable", 0),
+        ("records could not be read", 0),
     ]
 
 
@@ -67,6 +67,7 @@ def test_the_errors_that_end_or_park_a_checkout_are_hidden() -> None:
     at, error = datetime(2026, 1, 31, tzinfo=UTC), "cannot connect to 10.0.0.7:8443"
     log: list[AnyLogEntry] = [
         StepRejected("charge", "provider-rejected", error),
+        StepRejected("charge", "rejected", error),
         UndoDecided("charge", "unavailable", f"{error} again"),
         TakenOver("10.0.0.7"),
         Parked(error),
@@ -85,4 +86,4 @@ def test_the_errors_that_end_or_park_a_checkout_are_hidden() -> None:
     shown = hide_internal_details(timeline)
 
     assert shown.waits_for == "an operator"
-    assert [entry.detail for entry in shown.entries] == [""] * 5 + ["unavailable", "out-of-stock: lamp: 2 left"]
+    assert [entry.detail for entry in shown.entries] == [""] * 6 + ["unavailable", "out-of-stock: lamp: 2 left"]

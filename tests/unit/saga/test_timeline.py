@@ -64,11 +64,14 @@ def test_every_entry_type_maps_to_a_timeline_event() -> None:
             "no lamp left",
         ),
         StepFailed("deduct", 3, FaultKind.IN_DOUBT, "no response"): (
-            "deduct failed: in-doubt",
+            "deduct failed, outcome unknown",
             "deduct",
             3,
             "no response",
         ),
+        StepFailed("deduct", 1, FaultKind.QUEUED, "busy"): ("deduct failed without effect", "deduct", 1, "busy"),
+        StepRejected("deduct", "rejected", "no lamp"): ("deduct rejected", "deduct", 0, "no lamp"),
+        UndoDecided("deduct", "unavailable", ""): ("compensation started: a service was unavailable", "deduct", 0, ""),
         PivotDecided("confirm"): ("pivot reached: confirm", "confirm", 0, "if this step succeeds"),
         UndoDecided("deduct", "out-of-stock", "no lamp"): (
             "compensation started: out-of-stock",
