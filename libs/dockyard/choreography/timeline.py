@@ -145,7 +145,7 @@ def credit_reactions(tracker: ChoreographyTracker, timeline: Timeline, trails: T
     empty = {step.compensated: step.action.participant for step in tracker.steps if step.completed not in times}
     entries = [entry for entry in timeline.entries if entry.description not in replaced.values()]
     for stage, step in enumerate(tracker.steps):
-        for event in filter(times.__contains__, step[1:]):
+        for event in (event for event in step[1:] if event and event in times):
             text = "passed the compensation on" if event in empty else f"published {event.__name__}"
             if tracker.is_chain and (trigger := _find_trigger(tracker, stage, event, times)):
                 name = f"{empty[trigger]}'s event" if trigger in empty else trigger.__name__
@@ -179,4 +179,4 @@ def _find_trigger(tracker: ChoreographyTracker, stage: int, event: type, times: 
     if stage == len(steps) - 1:
         return tracker.abort_event
     candidates = steps[stage + 1].rejected, steps[stage + 1].compensated
-    return min(filter(times.__contains__, candidates), key=times.__getitem__, default=None)
+    return min((event for event in candidates if event in times), key=times.__getitem__, default=None)

@@ -154,7 +154,7 @@ class _Applied:
 
 
 @runtime_checkable
-class _ChoreographySource(Protocol):
+class _ChoreographySource(DistributedTransactionSource, Protocol):
     """A source whose timelines also depend on the participants' audit trails."""
 
     def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline: ...
