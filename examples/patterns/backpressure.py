@@ -1,0 +1,43 @@
+"""Backpressure: while shipping is too far behind, new orders get 429 and `Retry-After` and do not join the backlog."""
+
+from fastapi import Depends, Security
+from pydantic import BaseModel, Field
+
+from dockyard import IdempotencyKey, Service, Topic, Transaction, authenticate
+from dockyard.resilience import admit
+
+
+class OrderPlaced(BaseModel):
+    sku: str = Field(max_length=64)
+
+
+# Each service normally has its own package and database. They share only the topic and its events.
+order, shipping = Service("order"), Service("shipping")
+ORDERS = Topic("orders", events=[OrderPlaced], publishers=["order"], subscribers=["shipping"])
+order.publishes(ORDERS)
+
+# The limit is on the age of the oldest event that shipping has not consumed, not on the number of events.
+# The name is "consumer SUBSCRIBER-TOPIC", as in the metric `dockyard_lag_seconds`. A misspelt name limits nothing.
+LAG_SECONDS_MAX = {"consumer shipping-orders": 60}
+order.admission_control(
+    # `capacity` and `latency_seconds_max` limit the requests in flight, which is a separate protection.
+    lambda context: context.admission_controller(
+        "orders", capacity=256, latency_seconds_max=2.5, lag_seconds_max=LAG_SECONDS_MAX
+    )
+)
+
+
+@order.command()
+async def place_order(tx: Transaction, event: OrderPlaced) -> None:
+    tx.publish(ORDERS, event, key=tx.new_id("order"))
+
+
+# Only routes with `admit` are refused. Put it on those that add work, and not on reads or cancellations.
+@order.app.post("/orders", status_code=202, dependencies=[Security(authenticate), Depends(admit)])
+async def post_order(body: OrderPlaced, key: IdempotencyKey) -> None:
+    await place_order(body, key=key)
+
+
+@shipping.subscribe(ORDERS, OrderPlaced)
+async def ship(tx: Transaction, event: OrderPlaced) -> None:
+    """Create the shipment. When this catches up, orders are accepted again."""

@@ -1,0 +1,206 @@
+"""Tests that each file in `examples/patterns` does the job of its pattern."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from itertools import count
+from typing import Annotated, Any
+
+import httpx
+import pytest
+from fastapi import FastAPI, Header, Response
+from sqlalchemy import Table
+from sqlalchemy.schema import CreateTable
+
+from dockyard import Service
+from examples.patterns import (
+    backpressure,
+    choreography,
+    circuit_breaker,
+    cqrs,
+    event_sourcing,
+    idempotency,
+    outbox,
+    rate_limiting,
+    retry,
+    saga,
+    tcc,
+)
+from lab.load.order_generator import LIFTED_ORDER_LIMITS
+from tests.conftest import DatabaseFactory
+from tests.integration.edge.servers import serve_http
+from tests.running_service import LONG_TIMEOUTS, RunningService, parse_problem, rows, run_service
+from tests.server_processes import NAMESPACE
+from tests.tokens import PEER_SECRET, bearer
+from tests.waiting import until
+
+Run = Callable[..., AbstractAsyncContextManager[RunningService]]
+KEYS = map(str, count())
+LAMP = {"sku": "lamp", "quantity": 1}
+PARTICIPANT: dict[str, Any] = {"callers": ["order"], "peer_secrets": {"order": PEER_SECRET}}
+
+
+@pytest.fixture
+def run(make_database: DatabaseFactory, clean_redis: str, monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Return a context manager that runs a service on a new database with the given tables."""
+    for name in LIFTED_ORDER_LIMITS:  # Settings of the shop's service with the same name.
+        monkeypatch.delenv(f"DOCKYARD_ORDER_{name.upper()}")
+
+    @asynccontextmanager
+    async def run(service: Service, *tables: Table, **settings: Any) -> AsyncIterator[RunningService]:
+        url = await make_database(service.name, seed_sql=["SELECT 1"])
+        for table in tables:
+            await rows(url, str(CreateTable(table)))
+        settings |= LONG_TIMEOUTS | {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "lease_seconds": 30}
+        async with run_service(service, url, background_tasks=True, **settings) as running:
+            yield running
+
+    return run
+
+
+def calling(**peers: str) -> dict[str, Any]:
+    return {"peers": peers, "peer_secrets": dict.fromkeys(peers, PEER_SECRET), "callers": []}
+
+
+async def post(service: RunningService, body: object, path: str = "/orders", key: str = "") -> httpx.Response:
+    return await service.http.post(path, json=body, headers={"Idempotency-Key": key or next(KEYS)})
+
+
+async def finish_checkout(order: RunningService, body: object) -> str:
+    """Place an order, and repeat the request until its saga has ended."""
+    key = next(KEYS)
+    while (state := (await post(order, body, key=key)).json()["state"]) in ("running", "compensating"):
+        pass
+    return str(state)
+
+
+async def until_rows(service: RunningService, query: str, *expected: tuple[Any, ...]) -> None:
+    async def has_rows() -> bool:
+        return await service.rows(query) == list(expected)
+
+    await until(has_rows)
+
+
+async def test_saga_puts_the_stock_back_and_does_not_oversell(run: Run) -> None:
+    async with (
+        run(saga.inventory, saga.stock, **PARTICIPANT) as inventory,
+        run(saga.payment, **PARTICIPANT) as payment,
+        inventory.serve_grpc("internal") as inventory_address,
+        payment.serve_grpc("internal") as payment_address,
+        run(saga.order, saga.shipments, **calling(inventory=inventory_address, payment=payment_address)) as order,
+    ):
+        await inventory.rows("INSERT INTO stock VALUES ('lamp', 1)")
+        assert await finish_checkout(order, {"item": LAMP, "card": {"token": "tok_declined"}}) == "compensated"
+        rivals = [finish_checkout(order, {"item": LAMP, "card": {"token": "tok_ok"}}) for _ in range(2)]
+        assert sorted(await asyncio.gather(*rivals)) == ["compensated", "completed"]
+        assert await order.rows("SELECT count(*) FROM shipments") == [(1,)]
+
+
+async def test_choreography_ships_a_paid_order_and_restocks_a_declined_one(run: Run) -> None:
+    async with run(choreography.order, choreography.stock, choreography.shipments) as order:
+        await order.rows("INSERT INTO stock VALUES ('lamp', 2)")
+        responses = [await post(order, LAMP | {"card_token": token}) for token in ("tok_ok", "tok_declined", "tok_ok")]
+        assert [response.is_success for response in responses] == [True, True, False]
+        async with run(choreography.payment):
+            await until_rows(order, "SELECT available, (SELECT count(*) FROM shipments) FROM stock", (1, 1))
+
+
+async def test_tcc_holds_the_stock_and_then_confirms_or_cancels(run: Run) -> None:
+    async with (
+        run(tcc.inventory, tcc.stock, **PARTICIPANT) as inventory,
+        inventory.serve_grpc("internal") as address,
+        run(tcc.order, **calling(inventory=address)) as order,
+    ):
+        await inventory.rows("INSERT INTO stock VALUES ('lamp', 3, 0)")
+        assert await finish_checkout(order, {"item": LAMP, "card_token": "tok_declined"}) == "compensated"
+        assert await inventory.rows("SELECT on_hand, held FROM stock") == [(3, 0)]
+        assert await finish_checkout(order, {"item": LAMP, "card_token": "tok_ok"}) == "completed"
+        assert await inventory.rows("SELECT on_hand, held FROM stock") == [(2, 0)]
+
+
+async def test_idempotency_charges_once_for_each_key(run: Run) -> None:
+    async with run(idempotency.service, idempotency.charges) as payment:
+        first, second = await asyncio.gather(*(post(payment, {"lamps": 1}, "/charges", "same") for _ in range(2)))
+        assert first.json() == second.json()
+        assert (await post(payment, {"lamps": 2}, "/charges", "same")).status_code == 422
+        assert await payment.rows("SELECT * FROM charges") == [(first.json()["id"], "ada", 4900)]
+
+
+async def test_outbox_delivers_an_event_to_a_subscriber_that_starts_later(run: Run) -> None:
+    async with run(outbox.order, outbox.orders) as order:
+        order_id = (await post(order, {"sku": "lamp"})).json()["order_id"]
+        assert await order.rows("SELECT id FROM orders") == [(order_id,)]
+        async with run(outbox.shipping, outbox.shipments) as shipping:
+            await until_rows(shipping, "SELECT * FROM shipments", (order_id, "lamp"))
+
+
+async def test_event_sourcing_refunds_once_and_keeps_the_history(run: Run) -> None:
+    async with run(event_sourcing.service) as order:
+        path = f"/orders/{(await post(order, {'sku': 'lamp'})).json()['id']}"
+        await asyncio.gather(*(post(order, None, f"{path}/refund") for _ in range(2)))
+        assert (await post(order, None, f"{path}/refund")).json()["code"] == "not-refundable"
+        history = (await order.http.get(f"{path}/history")).json()
+        assert [line.split()[-1] for line in history] == ["Placed", "Refunded"]
+
+
+async def test_cqrs_lists_a_customers_own_writes(run: Run) -> None:
+    async with run(cqrs.service, cqrs.order_rows) as order:
+        for sku in ("lamp", "desk"):
+            await post(order, {"sku": sku})
+        assert [row["sku"] for row in (await order.http.get("/orders")).json()] == ["desk", "lamp"]
+        assert (await order.http.get("/orders", headers=bearer("bob"))).json() == []
+
+
+async def test_retry_repeats_a_charge_at_both_levels_with_one_key(run: Run) -> None:
+    provider, keys = FastAPI(), list[str]()
+
+    @provider.post("/charges")
+    async def charge(idempotency_key: Annotated[str, Header()]) -> Response:
+        keys.append(idempotency_key)
+        return Response(status_code=502 if len(keys) <= 3 else 201)  # All attempts of the client's first call fail.
+
+    async with serve_http(provider) as client, run(retry.service, peers={"provider": str(client.base_url)}) as order:
+        assert await finish_checkout(order, {"lamps": 1, "card_token": "tok_ok"}) == "completed"
+    assert len(keys) >= 4 and len(set(keys)) == 1
+
+
+async def test_circuit_breaker_stops_calling_a_failing_carrier(run: Run) -> None:
+    carrier, calls = FastAPI(), list[str]()
+
+    @carrier.get("/estimates")
+    async def estimate(postcode: str) -> Response:
+        calls.append(postcode)
+        return Response('{"days": 2}', status_code=200 if postcode == "0" else 500)
+
+    async with (
+        serve_http(carrier) as client,
+        run(circuit_breaker.service, peers={"carrier": str(client.base_url)}) as shipping,
+    ):
+        days = [(await shipping.http.get(f"/delivery-estimate?postcode={code}")).json()["days"] for code in range(8)]
+    assert (days, len(calls)) == ([2, 7, 7, 7, 7, 7, 7, 7], 5)
+
+
+async def test_rate_limiting_gives_each_caller_its_own_quota(run: Run) -> None:
+    async with run(rate_limiting.service) as order:
+        responses = await asyncio.gather(*(order.http.post("/orders") for _ in range(8)))
+        assert {response.status_code for response in responses} == {202, 429}
+        assert (await order.http.post("/orders", headers=bearer("bob"))).status_code == 202
+        for headers, statuses in ((bearer("bob"), {200, 429}), (bearer("acme", "wholesale"), {200})):
+            responses = await asyncio.gather(*(order.http.get("/stock", headers=headers) for _ in range(20)))
+            assert {response.status_code for response in responses} == statuses
+
+
+async def test_backpressure_refuses_orders_until_shipping_has_caught_up(run: Run) -> None:
+    async def is_accepted() -> bool:
+        return (await post(order, {"sku": "lamp"})).is_success
+
+    async def is_refused() -> bool:
+        return not await is_accepted()
+
+    async with run(backpressure.order) as order:
+        assert await is_accepted()
+        await order.rows("UPDATE dockyard.outbox SET written_at = now() - interval '2 minutes'")
+        await until(is_refused, interval_seconds=0.1)
+        assert parse_problem(await post(order, {"sku": "lamp"})) == (429, "backpressure")
+        async with run(backpressure.shipping):
+            await until(is_accepted, interval_seconds=0.1)
