@@ -74,7 +74,7 @@ async def test_redefined_version_is_refused_until_its_parked_saga_has_ended(sett
 
     assert (await refusal(settings, V1_RENAMED)).startswith(
         "Version 1 of saga trip has 1 unfinished saga, but is declared with other steps: step reserve was removed;"
-        " step book was added. Restore its steps, declare the changed saga with `version=2`,"
+        " step book was added. Declare the saga with `version=2`,"
     )
 
     async with Release(V1, V2).running(settings) as both:
