@@ -161,14 +161,14 @@ class Bank:
 
         @saga.pivot
         async def begin(tx: Transaction, run: SagaRun[Payout]) -> None:
-            events.append(run.input.name)
+            tx.after_commit(lambda: events.append(run.input.name))  # An invocation that does not commit is repeated.
 
         @saga.local()
         async def end(tx: Transaction, run: SagaRun[Payout]) -> None:
             if run.input.name == "stuck" and self.is_broken:
                 raise KeyError("ledger")
             await asyncio.sleep(0)
-            events.append(run.input.name)
+            tx.after_commit(lambda: events.append(run.input.name))
 
         self.sagas = self.service.coordinator(saga)
 

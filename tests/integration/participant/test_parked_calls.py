@@ -61,7 +61,7 @@ async def visas(url: str) -> AsyncIterator[Replica]:
 
 async def test_a_refused_call_is_parked_and_visible_until_an_operator_retries_it(visas: Replica) -> None:
     await visas.lose_response()
-    await keep_failing(visas, REFUSED, attempts=10, seconds=0)
+    await keep_failing(visas, REFUSED, attempts=10, seconds=10)  # Enough failures, but not for long enough.
     assert await list_calls(visas.running) == []
     await keep_failing(visas, REFUSED, attempts=1)
     calls_made = len(visas.consulate.calls)
