@@ -11,9 +11,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from sqlalchemy import text
+
+from dockyard.errors import UnavailableError
 from dockyard.execution.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
 from dockyard.execution.postgres_barrier import PostgresBarrier
 from dockyard.messaging.inbox import Inbox
+from dockyard.messaging.relay import OutboxRelay
 from dockyard.participant.safeguard_factories import SafeguardFactories
 from dockyard.participant.termination import AbortSagas, CoordinatorOutcome
 from dockyard.resilience.admission import AdmissionController
@@ -21,6 +25,8 @@ from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.gcra import RateLimitDecision, RateLimitPolicy
 from dockyard.resilience.retry import RetryBudget
 from dockyard.service import serve
+
+DROP_NEW_EVENTS = text("DELETE FROM dockyard.outbox WHERE number IS NULL RETURNING event_id")
 
 
 class NullBarrier(PostgresBarrier):
@@ -44,6 +50,18 @@ class NullInbox(Inbox):
         later = {stream: offsets[stream] for stream, number in stored.items() if number < offsets[stream]}
         await super().advance(later, stored)
         return True
+
+
+class PublishOnceRelay(OutboxRelay):
+    """A relay that drops new events while the broker is down, as a service that publishes after its commit does."""
+
+    async def step(self) -> int:
+        try:
+            await self._broker.describe_streams(self._groups_by_stream)
+        except UnavailableError:
+            await self._database.execute_write(DROP_NEW_EVENTS, {})
+            raise
+        return await super().step()
 
 
 class NullBreaker(CircuitBreaker):
@@ -93,6 +111,7 @@ async def cancel_without_logging(abort: AbortSagas, transaction_ids: Sequence[st
 NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
     "barrier": {"barrier": NullBarrier},
     "inbox": {"inbox": NullInbox},
+    "outbox": {"relay": PublishOnceRelay},
     "concurrency-limit": {"admission": NullAdmissionController},
     "rate-limit": {"rate_limiter": NullRateLimiter()},
     "decision-log": {"decide": cancel_without_logging},

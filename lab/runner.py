@@ -194,7 +194,6 @@ def without_safeguards(disabled: Mapping[str, str]) -> dict[str, Sequence[str]]:
     """Return the value of `PlatformOptions.entry_points` that disables safeguards.
 
     Args:
-        disabled: By service, a comma-separated list of barrier, inbox, decision-log, concurrency-limit, rate-limit,
-            breaker and retry-budget.
+        disabled: By service, a comma-separated list of the names in `lab.run_without_safeguards.NULL_OBJECTS`.
     """
     return {service: ("lab.run_without_safeguards", names) for service, names in disabled.items()}

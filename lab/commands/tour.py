@@ -16,6 +16,7 @@ from rich.console import Group, RenderableType
 
 from dockyard import UnavailableError
 from dockyard_cli import (
+    EXIT_FAILED,
     HomeOption,
     JsonOption,
     PlainTextLine,
@@ -26,11 +27,10 @@ from dockyard_cli import (
     print_result,
     print_stderr,
 )
-from lab.report import Reporter
 from lab.tour.audience import Audience, Event
 from lab.tour.lab import Lab
 from lab.tour.registry import SCENARIOS, STOPS
-from lab.tour.stop import Stop, Verdict, visit
+from lab.tour.stop import Outcome, Stop, Verdict, visit
 
 WIDTH, TIME_WIDTH, BAR_WIDTH = 80, 8, 20
 STYLES = {"": "", "good": "green", "warn": "yellow", "bad": "red"}
@@ -98,33 +98,54 @@ def register(app: typer.Typer) -> None:
 
 def tour(
     home: HomeOption,
-    names: Annotated[list[str] | None, typer.Argument(help="The stops to run. Omit them to list all.")] = None,
-    run_all: Annotated[bool, typer.Option("--all", help="Run every stop.")] = False,
+    names: Annotated[
+        list[str] | None, typer.Argument(help="The stops to run. Omit them to list the scenarios.")
+    ] = None,
+    without: Annotated[bool, typer.Option("--without", help="Show what happens without the pattern.")] = False,
+    checks: Annotated[bool, typer.Option("--checks", help="Also print what a scenario has checked.")] = False,
+    experiments: Annotated[bool, typer.Option("--experiments", help="Also list the longer experiments.")] = False,
+    run_all: Annotated[bool, typer.Option("--all", help="Run every stop, with and without its pattern.")] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Explain and demonstrate distributed-systems patterns.
 
-    A scenario runs on the platform that is up, takes seconds and leaves it healthy. Every other stop starts a temporary
-    platform, and passes if its demonstration holds and its control, which lacks the pattern, fails. A stop that needs a
-    program that is not installed is skipped.
+    A scenario runs on the platform that is up, takes seconds and leaves it healthy. With --without, it runs its control
+    on a temporary platform that lacks the pattern. An experiment always starts temporary platforms, and runs both. A
+    stop that needs a program that is not installed is skipped.
     """
     if unknown := [name for name in names or () if name not in STOPS]:
         raise typer.BadParameter(f"there is no stop {unknown[0]!r}: choose from {', '.join(STOPS)}")
     if not (names or run_all):
-        listed = [
-            {"stop": stop.name, "title": stop.title, "demonstration": stop.demonstration} for stop in STOPS.values()
-        ]
-        print_result({"stops": listed}, as_json, _render_list)
+        stops = [stop for stop in STOPS.values() if experiments or stop.name in SCENARIOS]
+        listed = [{"stop": stop.name, "title": stop.title, "demonstration": stop.demonstration} for stop in stops]
+        print_result({"stops": listed}, as_json, partial(_render_list, stops))
         return
+    stops = [stop for stop in STOPS.values() if run_all or stop.name in (names or ())]
+    if without and (lacking := [stop.name for stop in stops if not stop.control]):
+        choices = ", ".join(stop.name for stop in STOPS.values() if stop.control)
+        raise typer.BadParameter(f"{lacking[0]} cannot run without its pattern: choose from {choices}")
     # A stop must also end its fault if this command is terminated or its terminal is closed.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
-    verdicts = _visit([stop for stop in STOPS.values() if run_all or stop.name in (names or ())], home, as_json)
+    lab, verdicts = Lab(print_stderr, _find_running_platform(home), Audience if as_json else TerminalAudience), []
+    try:
+        for number, stop in enumerate(stops, 1):
+            heading = f"{stop.title} ({number} of {len(stops)})" if len(stops) > 1 else stop.title
+            parts = {"demonstrate": not without, "compare": without or run_all or not stop.lesson}
+            if as_json:
+                print_stderr(heading)
+            else:
+                _print_introduction(stop, heading, **parts)
+            verdicts.append(visit(stop, lab, **parts))
+            if not as_json:
+                _print_ending(stop, verdicts[-1], checks=checks)
+    finally:
+        lab.stop_platforms()
     counts = Counter(verdict.verdict for verdict in verdicts)
-    summary = ", ".join(f"{count} {outcome}" for outcome, count in counts.items())
-    Reporter(as_json).finish(
-        {"stops": verdicts}, lambda: summary, passed=all(item.verdict != "failed" for item in verdicts)
-    )
+    if as_json or len(stops) > 1:
+        print_result({"stops": verdicts}, as_json, lambda: ", ".join(f"{n} {outcome}" for outcome, n in counts.items()))
+    if counts[Outcome.FAILED]:
+        sys.exit(EXIT_FAILED)
 
 
 def _find_running_platform(home: Path) -> PlatformEndpoints | None:
@@ -134,50 +155,43 @@ def _find_running_platform(home: Path) -> PlatformEndpoints | None:
         return None
 
 
-def _visit(stops: list[Stop], home: Path, as_json: bool) -> list[Verdict]:
-    lab, verdicts = Lab(print_stderr, _find_running_platform(home), Audience if as_json else TerminalAudience), []
-    try:
-        for number, stop in enumerate(stops, 1):
-            heading = f"{stop.title} ({number} of {len(stops)})" if len(stops) > 1 else stop.title
-            if as_json:
-                print_stderr(heading)
-            else:
-                print_result(stop, as_json, partial(_render_stop, stop, heading))
-            verdicts.append(visit(stop, lab))
-            if not as_json:
-                print_result(verdicts[-1], as_json, partial(_render_verdict, verdicts[-1]))
-    finally:
-        lab.stop_platforms()
-    return verdicts
+def _render_list(stops: Sequence[Stop]) -> RenderableType:
+    scenarios = ResponsiveTable("stop", "demonstration", title="Scenarios, on the platform that is up")
+    experiments = ResponsiveTable("stop", "demonstration", title="Experiments, on temporary platforms")
+    for stop in stops:
+        (scenarios if stop.lesson else experiments).add_row(stop.name, stop.demonstration)
+    hint = PlainTextLine("Start with `dockyard tour saga --without`, and then `dockyard tour saga`.")
+    if len(stops) == len(SCENARIOS):
+        return Group(scenarios, "", hint, PlainTextLine("`--experiments` also lists CAP, consensus, gossip and more."))
+    engines = "The stops after consistent-hashing take minutes, and most need `make install-ha install-cassandra`."
+    return Group(scenarios, "", experiments, "", hint, PlainTextLine(engines))
 
 
-def _render_list() -> RenderableType:
-    tables = {
-        True: ResponsiveTable("stop", "demonstration", title="Scenarios, on the platform that is up"),
-        False: ResponsiveTable("stop", "demonstration", title="Experiments, on temporary platforms"),
-    }
-    for stop in STOPS.values():
-        tables[stop.name in SCENARIOS].add_row(stop.name, stop.demonstration)
-    hints = (
-        "Run some with `dockyard tour STOP...`, or all with `dockyard tour --all`.",
-        "The stops after consistent-hashing take minutes, and most need `make install-ha install-cassandra`.",
-    )
-    return Group(tables[True], "", tables[False], "", *map(PlainTextLine, hints))
-
-
-def _render_stop(stop: Stop, heading: str) -> RenderableType:
+def _print_introduction(stop: Stop, heading: str, *, demonstrate: bool, compare: bool) -> None:
     facts = {
         "Code": ", ".join(stop.code),
         "Page": f"docs/{stop.page}",
-        "Demonstration": stop.demonstration,
-        "Control": stop.control,
+        "Demonstration": demonstrate and stop.demonstration,
+        "Without the pattern": stop.control and (stop.control if compare else f"dockyard tour {stop.name} --without"),
     }
     paragraphs = [" ".join(stop.lines), "", *(f"{label}: {text}" for label, text in facts.items() if text), ""]
-    lines = [line for text in paragraphs for line in wrap(text, WIDTH, break_on_hyphens=False) or [""]]
-    return Group(PlainTextLine(heading, "bold"), *map(PlainTextLine, lines))
+    _print_lines([heading], "bold")
+    _print_lines([line for text in paragraphs for line in wrap(text, WIDTH, break_on_hyphens=False) or [""]])
 
 
-def _render_verdict(verdict: Verdict) -> RenderableType:
+def _print_ending(stop: Stop, verdict: Verdict, *, checks: bool) -> None:
+    """Print a scenario's lesson, or the verdict. The checks are an experiment's only report, so it always has them."""
+    has_lesson = bool(stop.lesson) and verdict.verdict is Outcome.PASSED
+    if checks or not has_lesson:
+        print_result(verdict, False, partial(_render_checks, verdict))
+    if not has_lesson:
+        ending = f"{verdict.stop} {verdict.verdict}{verdict.reason and ': '}{verdict.reason}"
+    else:
+        ending = stop.lesson if verdict.demonstration else f"Now with the pattern: dockyard tour {stop.name}"
+    _print_lines([*wrap(ending, WIDTH, break_on_hyphens=False), ""], "bold")
+
+
+def _render_checks(verdict: Verdict) -> RenderableType:
     tables: list[RenderableType] = []
     for part, observations in (("demonstration", verdict.demonstration), ("control", verdict.control)):
         table = ResponsiveTable(part, "observed", "expected", "")
@@ -186,5 +200,4 @@ def _render_verdict(verdict: Verdict) -> RenderableType:
             result = "met" if item.met else "missed, as it should" if is_as_predicted else "missed"
             table.add_row(item.name, str(item.value), item.expected, result, style="" if is_as_predicted else "red")
         tables += [table, ""] if observations else []
-    summary = f"{verdict.stop} {verdict.verdict}{verdict.reason and ': '}{verdict.reason}"
-    return Group(*tables, PlainTextLine(summary, "bold"), "")
+    return Group(*tables)

@@ -15,6 +15,7 @@ from dockyard.db.postgres import connect
 from dockyard.errors import ConflictError, UnavailableError
 from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
 from dockyard_cli import PlatformEndpoints, RetryingHttpClient, open_client
+from dockyard_cli.local.platform import LocalPlatform
 from shop.scopes import STAFF
 
 T = TypeVar("T")
@@ -28,6 +29,7 @@ SELECT_LOG = """
     SELECT coalesce(json_agg(entry || jsonb_build_object('at', extract(epoch FROM at)) ORDER BY seq), '[]')::text
       FROM dockyard.saga_log WHERE saga_id = $1
 """
+SELECT_PAYMENTS = "SELECT coalesce(string_agg(status, ', '), 'none') FROM payments WHERE transaction_id = $1"
 COUNT_UNFINISHED = (
     "SELECT count(*) FROM dockyard.sagas WHERE status IN ('running', 'compensating') AND saga_id = ANY($1)"
 )
@@ -35,16 +37,25 @@ COUNT_UNFINISHED = (
 
 @dataclass(frozen=True, slots=True)
 class ShopClient(Generic[P]):
-    """One experiment's client for a platform. `api` has every scope, and its deadline bounds all waits."""
+    """One experiment's client for a platform. `api` has every scope, and its deadline bounds all waits.
+
+    Attributes:
+        is_control: True if the experiment must run without its pattern.
+    """
 
     platform: P
     api: RetryingHttpClient
     clock: Clock
     opened_at: datetime
+    is_control: bool = False
     _credentials: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def new_id(self, prefix: str = "tour") -> str:
         return IdGenerator(self.clock).new(prefix)
+
+    def can_signal(self, process: str) -> bool:
+        """Return whether the platform is local, and its supervisor has started the process."""
+        return isinstance(self.platform, LocalPlatform) and process in self.platform.state.running
 
     async def place(self, sku: str = "lamp", *, key: str = "", customer: str = "", **fields: str) -> str:
         """Place an order for one unit, and return its id without waiting for the checkout.
@@ -60,18 +71,18 @@ class ShopClient(Generic[P]):
         """Place `count` orders at once, each for a new customer."""
         return await asyncio.gather(*(self.place("bulb", customer=self.new_id("customer")) for _ in range(count)))
 
-    async def try_to_place(self, customer: str, sku: str = "bulb") -> httpx.Response:
+    async def try_to_place(self, customer: str, sku: str = "bulb", *scopes: str) -> httpx.Response:
         """Send one request for an order, and return the response, whatever its status."""
         url = f"{self.api.urls['order']}/v1/orders"
-        headers = self._build_headers(customer)
+        headers = self._build_headers(customer, scopes=scopes)
         # In a large burst, the request may wait long for a connection.
         return await self.api.http.post(
             url, json=_build_order(sku), headers=headers, timeout=EXPERIMENT_TIMEOUT_SECONDS
         )
 
-    def _build_headers(self, customer: str, key: str = "") -> dict[str, str]:
+    def _build_headers(self, customer: str, key: str = "", scopes: Sequence[str] = ()) -> dict[str, str]:
         if customer not in self._credentials:
-            self._credentials[customer] = _authorise(self.platform, customer)
+            self._credentials[customer] = _authorise(self.platform, customer, *scopes)
         return {"Idempotency-Key": key or self.new_id(), **self._credentials[customer]}
 
     async def get_order(self, order_id: str, **query: int) -> Any:
@@ -81,6 +92,16 @@ class ShopClient(Generic[P]):
         """Wait until an order is no longer pending, and return its status."""
         order = await self.wait(f"{order_id} to finish", lambda: self.get_order(order_id), _is_decided)
         return str(order["status"])
+
+    async def wait_for_timeline(self, order_id: str) -> list[dict[str, Any]]:
+        """Wait until an order's checkout has ended, and return its timeline's effects and messages."""
+        await self.wait_for_status(order_id)
+        path = f"/v1/orders/{order_id}/timeline"
+        timeline = await self.wait("the timeline", lambda: self.api.get("order", path), _is_complete)
+        return [entry for entry in timeline["entries"] if entry["kind"] != "log"]
+
+    async def get_payment_status(self, order_id: str) -> str:
+        return str(await self.query("payment", SELECT_PAYMENTS, order_id))
 
     async def count_confirmed(self, order_ids: Sequence[str]) -> int:
         """Wait until the orders are no longer pending, and count the confirmed ones."""
@@ -154,13 +175,13 @@ class ShopClient(Generic[P]):
 
 
 @asynccontextmanager
-async def open_shop(platform: P) -> AsyncIterator[ShopClient[P]]:
+async def open_shop(platform: P, *, is_control: bool = False) -> AsyncIterator[ShopClient[P]]:
     """Open a client for a platform. Raises `HostEnvironmentError` unless it has a development key."""
     clock = SystemClock()
     headers = _authorise(platform, "tour", STAFF, OPERATOR)
     urls = {**platform.urls, **{f"{name}-admin": url for name, url in platform.admin_urls.items()}}
     async with open_client(urls, EXPERIMENT_TIMEOUT_SECONDS, headers=headers) as api:
-        yield ShopClient(platform, api, clock, clock.now())
+        yield ShopClient(platform, api, clock, clock.now(), is_control)
 
 
 def _authorise(platform: PlatformEndpoints, subject: str, *scopes: str) -> dict[str, str]:
@@ -171,6 +192,10 @@ def _authorise(platform: PlatformEndpoints, subject: str, *scopes: str) -> dict[
 def _build_order(sku: str, zone: str = "DE", **fields: str) -> dict[str, Any]:
     lines = [{"sku": sku, "quantity": 1}]
     return {"lines": lines, "card_token": "tok_ok", "ship_to": {**ADDRESS, "zone": zone}, **fields}
+
+
+def _is_complete(timeline: Any) -> bool:
+    return not timeline["waits_for"] and all(entry["kind"] != "unavailable" for entry in timeline["entries"])
 
 
 def _is_decided(order: Any) -> bool:

@@ -10,7 +10,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.status import fetch_health
 from lab.drill.process_failures import LEASE_SECONDS
 from lab.tour.client import ShopClient
-from lab.tour.lab import Lab, frozen
+from lab.tour.lab import CONTROL, SHARED, Lab, frozen
 from lab.tour.stop import Observation, at_least, exactly, guarantee
 
 ORDERS = 30
@@ -44,7 +44,7 @@ async def _fetch_token(shop: ShopClient[LocalPlatform], replica: str) -> int:
 
 
 async def _freeze_replica(lab: Lab) -> Takeover:
-    async with lab.shop(control_platform=lab.is_control) as shop:
+    async with lab.shop(CONTROL if lab.is_control else SHARED) as shop:
         platform, clock = shop.platform, shop.clock
 
         async def fetch_tokens() -> list[int]:

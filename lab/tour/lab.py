@@ -12,6 +12,7 @@ from dockyard_cli import PlatformEndpoints
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from lab.drill.registry import DRILLS
+from lab.runner import without_safeguards
 from lab.tour.audience import Audience
 from lab.tour.client import EXPERIMENT_TIMEOUT_SECONDS, ShopClient, open_shop
 from shop.cli import sample_data
@@ -22,13 +23,17 @@ T = TypeVar("T")
 DRILL_SECONDS = 5.0
 ARE_SAGAS_ENDED = "SELECT NOT EXISTS (SELECT FROM dockyard.sagas WHERE status <> 'ended')"
 
-
-def _build_options(*, is_control: bool) -> PlatformOptions:
-    """Return the options of the shared platform, or of the control, which has one replica and merges no carts."""
-    if is_control:
-        return PlatformOptions().with_settings("cart", merge="last-write-wins")
-    options = PlatformOptions(replicas={"order": 3})
-    return options.with_settings("order", allow_naive=True, choreography_deadline_seconds=1)
+SHARED, DEFAULT, CONTROL = "shared", "default", "control"
+# The temporary platforms of the experiments, of the scenarios, and of the controls that lack a safeguard.
+PLATFORMS = {
+    SHARED: PlatformOptions(replicas={"order": 3}).with_settings("order", choreography_deadline_seconds=1),
+    DEFAULT: PlatformOptions(),
+    CONTROL: PlatformOptions(
+        entry_points=without_safeguards({"order": "concurrency-limit,rate-limit,outbox", "payment": "breaker"})
+    )
+    .with_settings("order", allow_naive=True)
+    .with_settings("cart", merge="last-write-wins"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,19 +52,18 @@ class Lab:
     create_audience: Callable[[], Audience] = Audience
     is_control: bool = False
     _running: ExitStack = field(default_factory=ExitStack)
-    _platforms: dict[bool, LocalPlatform] = field(default_factory=dict)
+    _platforms: dict[str, LocalPlatform] = field(default_factory=dict)
     _results: dict[Hashable, Any] = field(default_factory=dict)
 
     @asynccontextmanager
-    async def shop(self, *, control_platform: bool = False) -> AsyncIterator[ShopClient[LocalPlatform]]:
-        """Open a client for the shared platform or for the control platform. Both have the sample data."""
-        if control_platform not in self._platforms:
-            self.on_progress("starting the control platform" if control_platform else "starting a temporary platform")
-            options = _build_options(is_control=control_platform)
-            platform = self._running.enter_context(temporary_platform(options, self.on_progress))
+    async def shop(self, name: str = SHARED) -> AsyncIterator[ShopClient[LocalPlatform]]:
+        """Open a client for one of `PLATFORMS`. Each has the sample data."""
+        if name not in self._platforms:
+            self.on_progress("starting the control platform" if name == CONTROL else "starting a temporary platform")
+            platform = self._running.enter_context(temporary_platform(PLATFORMS[name], self.on_progress))
             await sample_data.seed(platform, EXPERIMENT_TIMEOUT_SECONDS)
-            self._platforms[control_platform] = platform
-        async with open_shop(self._platforms[control_platform]) as shop:
+            self._platforms[name] = platform
+        async with open_shop(self._platforms[name], is_control=self.is_control) as shop:
             yield shop
             # The next experiment must not observe this one's orders.
             await shop.wait("all sagas to end", lambda: shop.query("order", ARE_SAGAS_ENDED))

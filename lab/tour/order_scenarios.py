@@ -1,6 +1,8 @@
-"""The scenarios that follow single orders: in each coordination mode, through a crash, a repair and a rebuild."""
+"""The scenarios that follow single orders: in each coordination mode, through a crash, a repair and their events."""
 
+import json
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from dockyard_cli import idempotency_header
@@ -8,8 +10,9 @@ from lab import three_d_secure
 from lab.card_statement import read_card_statement
 from lab.tour.audience import Audience, Tone
 from lab.tour.client import FAULT_SECONDS, ShopClient
-from lab.tour.stop import Observation, exactly, guarantee
+from lab.tour.stop import Observation, at_most, exactly, guarantee
 from shop.coordination_modes import CoordinationMode
+from shop.money import Money
 
 HEADINGS = {
     CoordinationMode.ORCHESTRATED: "Orchestrated saga",
@@ -32,13 +35,17 @@ CONFIRMATION_STORIES = {
 USER_REPAIR_SECONDS = 60.0
 RESTART_SECONDS_MAX = 60.0
 READ_MODEL_POLLS_MAX = 50
+OTHER_CUSTOMERS = 30
 
-SELECT_PAYMENTS = "SELECT coalesce(string_agg(status, ', '), 'none') FROM payments WHERE transaction_id = $1"
 SELECT_CANCELLATION = (
     "SELECT saga_id FROM dockyard.sagas WHERE starts_with(saga_id, $1 || '/cancel/') AND status <> 'running'"
 )
 SELECT_SAGA_STATUS = "SELECT status FROM dockyard.sagas WHERE saga_id = $1"
 SELECT_TABLE_ID = "SELECT 'order_view'::regclass::oid"
+EXPLAIN_ORDERS_FROM_EVENTS = """
+    EXPLAIN (ANALYZE, FORMAT JSON)
+    SELECT stream_id FROM dockyard.events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1
+"""
 
 
 async def coordination(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
@@ -48,20 +55,12 @@ async def coordination(shop: ShopClient[Any], audience: Audience) -> list[Observ
         audience.orders[mode] = order_id = await shop.place(zone="AQ", coordination=mode)
         status = await shop.wait_for_status(order_id)
         audience.tell(f"{heading}: the order is {status}.", order_id=order_id)
-        timeline = await shop.api.get("order", f"/v1/orders/{order_id}/timeline")
+        entries = await shop.wait_for_timeline(order_id)
         statement = await read_card_statement(shop.platform, order_id)
         intro = ["(in parallel)"] if mode is CoordinationMode.TCC else []
-        columns[heading] = [
-            *intro,
-            *_summarise(timeline["entries"]),
-            "",
-            "Card statement:",
-            *(statement or ["nothing"]),
-        ]
-        payments.append(await shop.query("payment", SELECT_PAYMENTS, order_id))
+        columns[heading] = [*intro, *_summarise(entries), "", "Card statement:", *(statement or ["nothing"])]
+        payments.append(await shop.get_payment_status(order_id))
     audience.compare(columns)
-    if payments == ["refunded", "refunded", "voided", "voided"]:
-        audience.tell("The sagas took the money and refunded it. The other modes only held it, and released it.")
     return [
         guarantee(exactly("payments of the sagas", ", ".join(payments[:2]), "refunded, refunded")),
         guarantee(exactly("payments of the other modes", ", ".join(payments[2:]), "voided, voided")),
@@ -82,10 +81,10 @@ async def crash_recovery(shop: ShopClient[Any], audience: Audience) -> list[Obse
     async with shop.provider_fault(delay_seconds=FAULT_SECONDS):
         order_id = await shop.place("shade")
         audience.tell("Ada orders a lampshade.", order_id=order_id)
-        await shop.wait("the payment", lambda: shop.query("payment", SELECT_PAYMENTS, order_id), "charging".__eq__)
+        await shop.wait("the payment", lambda: shop.get_payment_status(order_id), "charging".__eq__)
         await shop.arm_failpoint("saga.before-call:book-shipment.do", "kill")
     audience.tell("The order service, which runs the saga, is set to die after the charge.")
-    await shop.wait("the charge", lambda: shop.query("payment", SELECT_PAYMENTS, order_id), "charged".__eq__)
+    await shop.wait("the charge", lambda: shop.get_payment_status(order_id), "charged".__eq__)
     audience.tell("The card is charged. The saga has yet to book the shipment.", "warn")
     deadline = shop.clock.monotonic() + RESTART_SECONDS_MAX
     while await shop.count_unfinished([order_id]) and shop.clock.monotonic() < deadline:
@@ -128,7 +127,7 @@ async def wait_for_confirmation(shop: ShopClient[Any], audience: Audience) -> li
         tone: Tone = "good" if customer.confirms else "warn"
         audience.tell(f"{CONFIRMATION_STORIES[customer]} The order is {statuses[-1]}.", tone, order_id=order_id)
         audience.tell(f"Card statement: {statement}.")
-    payments = [await shop.query("payment", SELECT_PAYMENTS, order_id) for order_id in orders.values()]
+    payments = [await shop.get_payment_status(order_id) for order_id in orders.values()]
     audience.tell("To see the confirmation page yourself:", command="dockyard order place lamp=1 --card tok_3ds")
     return [
         exactly("status of the saga before the confirmation", saga_status, "waiting"),
@@ -181,12 +180,50 @@ async def _is_parked(shop: ShopClient[Any], saga_id: str) -> bool:
 
 async def _read_repair_state(shop: ShopClient[Any], saga_id: str) -> tuple[str, str]:
     """Return the status of a cancellation's saga, and that of its order's payment."""
-    payment = await shop.query("payment", SELECT_PAYMENTS, saga_id.partition("/")[0])
+    payment = await shop.get_payment_status(saga_id.partition("/")[0])
     return await shop.query("order", SELECT_SAGA_STATUS, saga_id), payment
+
+
+async def event_sourcing(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
+    orders = {"Ada": await shop.place(), "Grace": await shop.place(card_token="tok_3ds")}
+    await shop.wait_for_status(orders["Ada"])
+    await shop.wait("the bank", lambda: shop.get_order(orders["Grace"]), lambda order: order["payment_confirmation"])
+    audience.tell("Ada pays for a lamp and cancels it. Grace cancels hers before she pays.")
+    records = []
+    for customer, order_id in orders.items():
+        await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
+        row = await shop.wait("the cancellation", partial(shop.get_order, order_id), _is_cancelled)
+        if shop.is_control:
+            records.append(f"row: status={row['status']}, total={Money(**row['total'])}")
+        else:
+            events = (await shop.api.get("order", f"/v1/orders/{order_id}/history"))["events"]
+            records.append(f"events: {', '.join(event['type'] for event in events)}")
+        audience.tell(f"{customer}'s {records[-1]}.", order_id=order_id)
+    observations = [guarantee(exactly("different records", len(set(records)), 2))]
+    if not shop.is_control:
+        past = [(await shop.get_order(order_id, as_of=2))["status"] for order_id in orders.values()]
+        audience.tell(f"Replayed up to event 2, Ada's order is {past[0]}, and Grace's is {past[1]}.", "good")
+        observations.append(exactly("statuses after two events", ", ".join(past), "confirmed, pending"))
+    return observations
+
+
+def _is_cancelled(order: Any) -> bool:
+    return bool(order["status"] == "cancelled")
+
+
+async def _query_events(shop: ShopClient[Any], audience: Audience, customer: str) -> list[Observation]:
+    await shop.wait_for_sagas([await shop.place(customer=customer), *await shop.place_many(OTHER_CUSTOMERS)])
+    audience.tell(f"Grace and {OTHER_CUSTOMERS} other customers each place an order.")
+    plan = json.loads(await shop.query("order", EXPLAIN_ORDERS_FROM_EVENTS, customer))[0]["Plan"]
+    found, skipped = round(plan["Actual Rows"]), plan["Rows Removed by Filter"]
+    audience.tell(f"To list her orders, PostgreSQL reads {found + skipped:,} events, and finds {found}.", "bad")
+    return [exactly("orders found", found, 1), guarantee(at_most("events read for nothing", skipped, 0))]
 
 
 async def cqrs(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     customer = shop.new_id("grace")
+    if shop.is_control:
+        return await _query_events(shop, audience, customer)
 
     async def query_read_model() -> tuple[str, str]:
         response = await shop.api.http.get(f"{shop.api.urls['order']}/v1/orders", params={"customer": customer})
@@ -211,10 +248,6 @@ async def cqrs(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
     audience.tell("She cancels it.")
     caught_up = await follow_read_model("cancelled")
-    events = (await shop.api.get("order", f"/v1/orders/{order_id}/history"))["events"]
-    for event in events:
-        status = (await shop.get_order(order_id, as_of=event["version"]))["status"]
-        audience.tell(f"Event {event['version']} of the order is {event['type']}. Status after it: {status}.")
 
     old_table, key = await shop.query("order", SELECT_TABLE_ID), idempotency_header()
     audience.tell("All events are replayed into a new table, while the old one serves queries.")
@@ -226,7 +259,6 @@ async def cqrs(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     _, rebuilt = await query_read_model()
     audience.tell(f"The new table is at event {progress['position']:,}. There the order is {rebuilt}.", "good")
     return [
-        exactly("events of the order", len(events), 4),
         guarantee(exactly("order in the read model", caught_up, "cancelled")),
         exactly("the table was replaced", await shop.query("order", SELECT_TABLE_ID) != old_table, True),
         guarantee(exactly("order in the new table", rebuilt, "cancelled")),

@@ -1,6 +1,7 @@
 """The scenarios in which the payment provider fails, or a customer sends too many orders."""
 
 import asyncio
+import json
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -12,8 +13,9 @@ import httpx
 from dockyard.telemetry import names
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.tour.audience import Audience, Tone
-from lab.tour.client import ShopClient
-from lab.tour.stop import Observation, at_least, exactly, guarantee
+from lab.tour.client import FAULT_SECONDS, ShopClient
+from lab.tour.stop import Observation, at_least, at_most, exactly, guarantee
+from shop.scopes import GUEST
 
 # A scenario gives up on a protection that has not acted after this long. It is shorter than a fault lasts.
 PATIENCE_SECONDS = 30.0
@@ -22,7 +24,14 @@ PATIENCE_SECONDS = 30.0
 DELAYS_SECONDS = (0.1, 0.2, 0.4, 0.8, 1.6, 2.0)
 FAILED_ATTEMPTS = len(DELAYS_SECONDS)
 
-SLOW_FAILURE_SECONDS = 1.0
+# The quickest of some orders' first failures to charge: its duration in seconds, and its message.
+SELECT_QUICKEST_FAILURE = """
+    SELECT json_build_array(extract(epoch FROM failed.at - deducted.at), failed.entry->>'message')::text
+      FROM dockyard.saga_log AS failed JOIN dockyard.saga_log AS deducted USING (saga_id)
+     WHERE saga_id = ANY($1) AND failed.entry @> '{"type": "StepFailed", "step": "charge"}'
+       AND deducted.entry @> '{"type": "StepDone", "step": "deduct-stock"}'
+     ORDER BY failed.at - deducted.at LIMIT 1
+"""
 NEXT_STATES = {"closed": ["open"], "open": ["half-open"], "half-open": ["open", "closed"]}
 STATE_MEANINGS: Mapping[str, tuple[str, Tone]] = {
     "closed": ("calls reach the provider", "good"),
@@ -30,16 +39,39 @@ STATE_MEANINGS: Mapping[str, tuple[str, Tone]] = {
     "half-open": ("one trial call may pass", "warn"),
 }
 
-BURST_ORDERS_MIN, BURST_ORDERS_MAX = 40, 160
-COUNT_ORDERS = "SELECT count(*) FROM dockyard.events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
+# More than the ten customers whose failures open the payment service's circuit breaker.
+BREAKER_CUSTOMERS = 12
+PROVIDER_TIMEOUT_SECONDS = 3.0
+
+LIMITED_EDITION = {"sku": "signed-lamp", "name": "Signed lamp", "price": {"minor_units": 9900, "currency": "EUR"}}
+EDITION_SIZE = 10
 
 # Backpressure starts when more than 50 sagas of one kind have been running for more than 8 seconds.
-# More than the ten customers whose failures open the payment service's circuit breaker.
-BREAKER_CUSTOMERS = 20
-FIRST_WAVES, LATER_ORDERS, BACKLOG_BAR_MAX = (18, 18, 18), 4, 100
+FIRST_WAVES, LATER_ORDERS, WAVE_SECONDS, BACKLOG_BAR_MAX = (18, 18, 18), 8, 2, 120
+CONTROL_SECONDS = 13.0
+
+
+async def _retry_at_once(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
+    """Call the failing provider in a loop, for as long as a saga takes for its failed attempts."""
+    headers = {"X-API-Key": shop.platform.environment("psp")["DOCKYARD_PSP_API_KEY"], "Idempotency-Key": shop.new_id()}
+    body = {"amount_minor": 4999, "currency": "EUR", "card_token": "tok_ok", "reference": shop.new_id()}
+    seconds, statuses = sum(DELAYS_SECONDS[:-1]), []
+    async with shop.provider_fault(error="request-in-progress"):
+        audience.tell("The payment provider starts to refuse every charge as busy.")
+        deadline = shop.clock.monotonic() + seconds
+        while shop.clock.monotonic() < deadline:
+            response = await shop.api.http.post(f"{shop.api.urls['psp']}/v1/charges", json=body, headers=headers)
+            statuses.append(response.status_code)
+    audience.tell(f"One order that retries at once has sent it {len(statuses):,} requests in {seconds:.0f} s.", "bad")
+    return [
+        exactly("responses", sorted(set(statuses)), [409]),
+        guarantee(at_most("attempts", len(statuses), FAILED_ATTEMPTS)),
+    ]
 
 
 async def retry(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
+    if shop.is_control:
+        return await _retry_at_once(shop, audience)
     failures: list[dict[str, Any]] = []
 
     def tell_attempt(entry: Mapping[str, Any], outcome: str, tone: Tone) -> None:
@@ -104,7 +136,8 @@ class BreakerWatcher:
     def _enter(self, state: str) -> None:
         meaning, tone = STATE_MEANINGS[state]
         self.states.append(state)
-        self._audience.tell(f"The breaker is {state}: {meaning}.", tone)
+        if not self._shop.is_control:
+            self._audience.tell(f"The breaker is {state}: {meaning}.", tone)
 
     async def _count_transitions(self) -> Counter[str]:
         count = partial(sum_counter, await _read_metrics(self._shop, "payment"), names.METRIC_BREAKER_TRANSITIONS)
@@ -114,78 +147,63 @@ class BreakerWatcher:
 async def circuit_breaker(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     breaker, deadline = BreakerWatcher(shop, audience), shop.clock.monotonic() + PATIENCE_SECONDS
 
-    async def wait_for_states(count: int) -> None:
-        await shop.wait(
-            "the breaker", breaker.update, lambda states: len(states) >= count or shop.clock.monotonic() > deadline
-        )
+    async def tell_failure(which: str, order_ids: Sequence[str]) -> str:
+        found = await shop.wait("a failure", lambda: shop.query("order", SELECT_QUICKEST_FAILURE, order_ids))
+        seconds, message = json.loads(found)
+        audience.tell(f"{which} charge fails after {seconds:.2f} s.", bar=seconds / PROVIDER_TIMEOUT_SECONDS)
+        return str(message)
+
+    async def count_unfinished() -> int:
+        await breaker.update()
+        return await shop.count_unfinished(order_ids)
 
     # A breaker that an earlier fault has opened stays open until a call succeeds.
     await shop.count_confirmed(await shop.place_many(1))
     await breaker.start()
-    async with shop.provider_fault(error="unavailable", delay_seconds=SLOW_FAILURE_SECONDS):
-        audience.tell(f"The payment provider now fails every call after {SLOW_FAILURE_SECONDS:g} s.")
-        early = await shop.place_many(BREAKER_CUSTOMERS)
-        audience.tell(f"{len(early)} customers place an order.")
-        await wait_for_states(2)
-        late = await shop.place_many(3)
-        audience.tell(f"{len(late)} more customers place an order.")
-        await wait_for_states(4)
-        slow_seconds, _ = await _read_first_failure(shop, early[0])
-        late_failures = [await _read_first_failure(shop, order_id) for order_id in late]
-    for which, seconds in (("The first", slow_seconds), ("A later", min(late_failures)[0])):
-        audience.tell(f"{which} order's charge step failed after {seconds * 1000:,.0f} ms.", bar=seconds / slow_seconds)
+    async with shop.provider_fault(delay_seconds=FAULT_SECONDS):
+        audience.tell(f"The payment provider hangs. {BREAKER_CUSTOMERS} customers place an order.", "bad")
+        order_ids = await shop.place_many(BREAKER_CUSTOMERS)
+        await tell_failure("The first", order_ids)
+        if not shop.is_control:
+            await shop.wait("the breaker", breaker.update, lambda seen: seen[1:] or shop.clock.monotonic() > deadline)
+        # If the breaker is half-open by now, one of these may be its trial call.
+        order_ids += await shop.place_many(2)
+        message = await tell_failure("A later order's", order_ids[BREAKER_CUSTOMERS:])
     audience.tell("The provider recovers.")
-
-    async def count_unfinished() -> int:
-        await breaker.update()
-        return await shop.count_unfinished([*early, *late])
-
     await shop.wait("the orders to finish", count_unfinished, lambda count: count == 0)
-    states, confirmed = await breaker.update(), await shop.count_confirmed([*early, *late])
-    audience.tell(f"{confirmed} of {len(early + late)} orders are confirmed.", order_id=early[0])
-    failed_fast = sum("circuit breaker" in message for _, message in late_failures)
+    states, confirmed = await breaker.update(), await shop.count_confirmed(order_ids)
+    audience.tell(f"{confirmed} of {len(order_ids)} orders are confirmed.", order_id=order_ids[0])
     return [
         guarantee(exactly("first states", ", ".join(states[:3]), "closed, open, half-open")),
-        guarantee(at_least("fast failures", failed_fast, 1)),
+        guarantee(exactly("the breaker failed the later charge", "circuit breaker" in message, True)),
         exactly("last state", states[-1], "closed"),
-        exactly("orders confirmed", confirmed, len(early + late)),
+        exactly("orders confirmed", confirmed, len(order_ids)),
     ]
 
 
-async def _read_first_failure(shop: ShopClient[Any], order_id: str) -> tuple[float, str]:
-    """Wait until an order's first attempt to charge has failed, and return its duration and its error message."""
-    failure, *_ = await shop.wait("a failed charge", lambda: shop.read_log(order_id, "StepFailed", "charge"))
-    previous_step, *_ = await shop.read_log(order_id, "StepDone", "deduct-stock")
-    return failure["at"] - previous_step["at"], failure["message"]
-
-
 async def rate_limiting(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
-    mallory, deadline = shop.new_id("mallory"), shop.clock.monotonic() + PATIENCE_SECONDS
-    audience.tell("Mallory's script keeps ordering a product that does not exist. Grace orders bulbs.")
-    hers: list[httpx.Response] = []
-    others: list[httpx.Response] = []
-    while not (limited := _refused(hers, "rate-limited")) and shop.clock.monotonic() < deadline:
-        # On a busy machine, the quota refills almost as fast as small bursts use it, so the bursts grow.
-        size = min(max(len(hers), BURST_ORDERS_MIN), BURST_ORDERS_MAX)
-        burst = await asyncio.gather(*(shop.try_to_place(mallory, "unicorn") for _ in range(size)))
-        hers += burst
-        others.append(await shop.try_to_place("grace"))
-        text = f"Mallory: {_describe(burst, 'served')}. Grace: {_describe(others[-1:], 'served')}."
-        audience.tell(
-            text, "" if all(response.is_success for response in burst) else "warn", bar=len(hers) / BURST_ORDERS_MAX
-        )
-    for response in limited[:1]:
+    sku, mallory = str(LIMITED_EDITION["sku"]), shop.new_id("mallory")
+    await shop.api.post("inventory", "/v1/products", {"products": [LIMITED_EDITION]})
+    if (missing := EDITION_SIZE - await shop.get_stock(sku)) > 0:
+        await shop.api.post("inventory", f"/v1/products/{sku}/receipts", {"quantity": missing})
+    audience.tell(f"{EDITION_SIZE} signed lamps go on sale. Mallory's bot orders them in a loop, as a guest.")
+    bought = 0
+    for _ in range(EDITION_SIZE):
+        if (response := await shop.try_to_place(mallory, sku, GUEST)).is_error:
+            break
+        bought += await shop.count_confirmed(_order_ids([response]))
+    audience.tell(f"The bot has bought {bought}.", "bad" if bought == EDITION_SIZE else "", bar=bought / EDITION_SIZE)
+    for refused in (limited := _refused([response], "rate-limited")):
+        audience.tell("Its next order gets 429 Too Many Requests, with these headers:", "warn")
         for header in ("RateLimit-Policy", "Retry-After"):
-            audience.tell(f"Mallory's 429 has {header}: {response.headers[header]}", "warn")
-        await shop.clock.sleep(float(response.headers["Retry-After"]))
-        hers.append(await shop.try_to_place(mallory, "lantern"))
-        audience.tell(f"Mallory waits that long, and orders again: {_describe(hers[-1:], 'served')}.", "good")
-    await shop.wait_for_sagas(_order_ids([*hers, *others]))
-    stored = await shop.query("order", COUNT_ORDERS, mallory)
+            audience.tell(f"{header}: {refused.headers[header]}", "warn")
+    (order_id,) = _order_ids([await shop.try_to_place(shop.new_id("grace"), sku, GUEST)])
+    status = await shop.wait_for_status(order_id)
+    tone: Tone = "good" if status == "confirmed" else "bad"
+    audience.tell(f"Grace, another guest, orders one. Her order is {status}.", tone, order_id=order_id)
     return [
-        guarantee(at_least("Mallory's requests over the limit", len(limited), 1)),
-        exactly("Grace's requests over the limit", len(_refused(others, "rate-limited")), 0),
-        exactly("orders stored for refused requests", stored - len(_order_ids(hers)), 0),
+        guarantee(exactly("Mallory's requests over the limit", len(limited), 1)),
+        guarantee(exactly("status of Grace's order", status, "confirmed")),
     ]
 
 
@@ -194,10 +212,9 @@ async def backpressure(shop: ShopClient[Any], audience: Audience) -> list[Observ
     order_ids: list[str] = []
     responses: list[httpx.Response] = []
 
-    async def tell_backlog(news: str, tone: Tone = "") -> int:
+    async def tell_backlog(news: str, tone: Tone = "") -> None:
         backlog = await shop.count_unfinished([*order_ids, *_order_ids(responses)])
-        audience.tell(f"Backlog: {backlog}. {news}".strip(), tone, bar=backlog / BACKLOG_BAR_MAX)
-        return backlog
+        audience.tell(f"Backlog: {backlog}. {news}", tone, bar=backlog / BACKLOG_BAR_MAX)
 
     async def count_rejections() -> int:
         return int(sum_counter(await _read_metrics(shop, "order"), names.METRIC_REQUESTS_REJECTED))
@@ -205,12 +222,12 @@ async def backpressure(shop: ShopClient[Any], audience: Audience) -> list[Observ
     async with shop.provider_fault(error="unavailable"):
         audience.tell("The payment provider goes down, so no order can finish.")
         for count in FIRST_WAVES:
-            started_at = shop.clock.monotonic()
             order_ids += await shop.place_many(count)
-            await tell_backlog(f"New orders: {count} accepted within {shop.clock.monotonic() - started_at:.1f} s.")
+        await tell_backlog(f"New orders: {len(order_ids)} accepted.")
         rejections_before = await count_rejections()
+        deadline = min(deadline, shop.clock.monotonic() + CONTROL_SECONDS) if shop.is_control else deadline
         while not (refused := _refused(responses, "backpressure")) and shop.clock.monotonic() < deadline:
-            await shop.clock.sleep(1)
+            await shop.clock.sleep(WAVE_SECONDS)
             wave = await asyncio.gather(*(shop.try_to_place(shop.new_id("customer")) for _ in range(LATER_ORDERS)))
             responses += wave
             await tell_backlog(f"New orders: {_describe(wave, 'accepted')}.", "" if wave[-1].is_success else "bad")
@@ -219,10 +236,9 @@ async def backpressure(shop: ShopClient[Any], audience: Audience) -> list[Observ
             f"The 429 says: {response.json()['detail']}. Retry-After: {response.headers['Retry-After']}", "bad"
         )
     audience.tell("The provider recovers.")
-    while await tell_backlog("") and await shop.api.pause():
-        await shop.clock.sleep(1)
+    await shop.wait_for_sagas([*order_ids, *_order_ids(responses)])
     order_ids += [*_order_ids(responses), await shop.place()]
-    audience.tell("A new order is accepted again.", "good", order_id=order_ids[-1])
+    audience.tell("The backlog has drained, and a new order is accepted.", "good", order_id=order_ids[-1])
     return [
         guarantee(at_least("orders refused by backpressure", len(refused), 1)),
         at_least("rejections in the metrics", await count_rejections() - rejections_before, len(refused)),

@@ -4,23 +4,127 @@ from collections.abc import Mapping
 
 from lab.drill.cassandra_cluster import check_installed as check_cassandra_installed
 from lab.servers.patroni import check_patroni_installed
-from lab.tour import clusters, failures, order_scenarios, overload_scenarios, transactions
+from lab.tour import clusters, failures, order_scenarios, overload_scenarios, transaction_scenarios, transactions
 from lab.tour.stop import Scenario, Stop
 
-# The scenarios come first. The stops that share a temporary platform follow, because a drill stops that platform.
+# The scenarios come first, in the order of the chapters in docs/patterns.md. The stops that share a temporary platform
+# follow, because a drill stops that platform.
 _STOPS = (
     Stop(
-        "coordination",
-        "Coordination modes",
-        """A checkout changes stock, payment and shipping, which have separate databases. Any step can be rejected.
-        An orchestrated saga makes each change at once, and a coordinator compensates them if a later one fails.
-        A choreographed saga does the same without a coordinator: each service reacts to the previous one's event.
-        Try-confirm-cancel (TCC) first places holds, and confirms or cancels them, so a failed order is never charged.
-        Two-phase commit keeps each database's transaction open and locked, and then commits or rolls back all.""",
-        demonstration="Shipping rejects one order in each of the four modes. They are shown side by side.",
-        experiment=Scenario(order_scenarios.coordination),
-        code=["services/order/saga.py", "libs/dockyard/saga/compiler.py"],
-        page="coordination.md",
+        "saga",
+        "Orchestrated saga",
+        """A checkout changes four databases, and no transaction spans them.
+        A saga runs it as a sequence of local transactions, and records its progress in a log.
+        If a step is rejected, it compensates the earlier steps in reverse order, such as with a refund.
+        After a crash it continues from the log, so a step can be sent twice and must be idempotent.
+        A saga is not isolated: other clients can see a charge that is refunded a moment later.""",
+        demonstration="Shipping rejects an order after its stock was deducted and its card was charged.",
+        control="The same calls without a log or compensations.",
+        experiment=Scenario(
+            transaction_scenarios.saga,
+            "A saga cannot roll back, so it compensates each completed step, in reverse order.",
+        ),
+        code=["services/order/saga.py", "libs/dockyard/saga/driver.py"],
+        page="patterns/saga.md",
+    ),
+    Stop(
+        "choreography",
+        "Choreographed saga",
+        """An orchestrated saga moves only while its coordinator runs, and one team owns the whole flow.
+        In a choreographed saga, no service gives commands. Each one reacts to another one's event.
+        A service commits its step together with the event that reports it.
+        A rejection is an event too, and the earlier services react to it by compensating.
+        The flow is written down nowhere, so the order service still follows the events to enforce a deadline.""",
+        demonstration="The services pass an order on, and compensate it, through events alone.",
+        control="A coordinator calls each service.",
+        experiment=Scenario(
+            transaction_scenarios.choreography, "Each service reacts to an event, so the flow needs no coordinator."
+        ),
+        code=["services/inventory/choreography.py", "libs/dockyard/choreography/runner.py"],
+        page="patterns/choreography.md",
+    ),
+    Stop(
+        "tcc",
+        "Try-confirm-cancel (TCC)",
+        """A saga's steps take effect at once, so a failed order shows as a charge and a refund.
+        In TCC, each service first only tries: it places a hold, which it promises to honour.
+        If all holds are placed, the coordinator confirms them. Otherwise it cancels them.
+        The customer's card is charged only after that decision.
+        A service whose hold is too old asks the coordinator for the outcome, and never decides alone.""",
+        demonstration="Shipping rejects an order whose stock and money are only held.",
+        control="The same order as a saga.",
+        experiment=Scenario(
+            transaction_scenarios.tcc, "TCC holds first and takes later, so a failed order is never charged."
+        ),
+        code=["services/inventory/deductions.py", "libs/dockyard/saga/compiler.py"],
+        page="patterns/tcc.md",
+    ),
+    Stop(
+        "idempotency",
+        "Idempotency",
+        """After a timeout, a client does not know whether its request took effect, so it retries.
+        An operation is idempotent if repeating it has no further effect.
+        The client gives each request a key, and sends the same key with every retry.
+        The service stores the key and the result in the same transaction as the change.
+        A duplicate gets the stored result. It is delivered again, but takes effect only once.""",
+        demonstration="A client sends an order again, with the same key.",
+        control="The retry has a new key.",
+        experiment=Scenario(
+            transaction_scenarios.idempotency,
+            "With the same key, a retry gets the stored result and has no second effect.",
+        ),
+        code=["libs/dockyard/execution/barrier.py", "services/order/handlers.py"],
+        page="patterns/idempotency.md",
+    ),
+    Stop(
+        "outbox",
+        "Transactional outbox",
+        """A service must change its database and publish an event, and no transaction spans both.
+        If it commits and then fails to publish, the event is lost.
+        So it inserts the event into an outbox table, in the same transaction as the change.
+        A relay publishes the table's events, and deletes each one when all subscribers have read it.
+        An event can be delivered twice, so each subscriber commits its offset together with its changes.""",
+        demonstration="Redis is down while an order is confirmed. Shipping still gets the event.",
+        control="An event that cannot be published after its commit is dropped.",
+        experiment=Scenario(
+            transaction_scenarios.outbox,
+            "The event commits with the change, so an outage of the broker only delays it.",
+        ),
+        code=["libs/dockyard/messaging/outbox.py", "libs/dockyard/messaging/relay.py"],
+        page="patterns/outbox.md",
+    ),
+    Stop(
+        "event-sourcing",
+        "Event sourcing",
+        """A row that is updated in place shows the current state, but not how it came about.
+        With event sourcing, the stored state of an order is an append-only stream of events.
+        The service computes the current state, or any earlier one, by applying the events in order.
+        Each append names the version that it expects, so only one of two concurrent writers succeeds.
+        Events are kept forever, so the code must be able to read every old version of them.""",
+        demonstration="Two orders are cancelled. Their events show which one was paid.",
+        control="Only each order's current row is read.",
+        experiment=Scenario(
+            order_scenarios.event_sourcing,
+            "A row keeps only the last state. Events keep how it came about, and every earlier state.",
+        ),
+        code=["libs/dockyard/eventsourcing/store.py", "services/order/domain.py"],
+        page="patterns/event-sourcing.md",
+    ),
+    Stop(
+        "cqrs",
+        "CQRS",
+        """Command query responsibility segregation uses separate models for writes and for reads.
+        Here commands append events, which cannot serve a query such as a customer's latest orders.
+        A projection applies the events to a read model, a table that is shaped for such queries.
+        The read model lags, so a client that must see its own write sends that write's position.
+        It holds only derived data, so it can be rebuilt from the events at any time.""",
+        demonstration="The read model follows an order's events, and is then rebuilt from them.",
+        control="A customer's orders are searched for among the events.",
+        experiment=Scenario(
+            order_scenarios.cqrs, "The read model is a copy that is shaped for queries. It lags, and it can be rebuilt."
+        ),
+        code=["services/order/read_model.py", "libs/dockyard/eventsourcing/rebuild.py"],
+        page="patterns/cqrs.md",
     ),
     Stop(
         "retry",
@@ -31,9 +135,10 @@ _STOPS = (
         A brief failure then costs little time, and a long one costs few calls.
         A saga retries its steps in this way. The HTTP and gRPC clients also add jitter, and share a retry budget.""",
         demonstration="The payment provider refuses six attempts to charge a card, and accepts the next.",
-        experiment=Scenario(overload_scenarios.retry),
+        control="A client retries without a delay.",
+        experiment=Scenario(overload_scenarios.retry, "Growing delays outlast a failure with few requests."),
         code=["libs/dockyard/saga/definition.py", "libs/dockyard/resilience/retry.py"],
-        page="patterns.md#retry-with-backoff",
+        page="patterns/retry.md",
     ),
     Stop(
         "circuit-breaker",
@@ -43,23 +148,30 @@ _STOPS = (
         While it is open, calls fail at once and do not reach the dependency.
         After a pause it is half-open and admits one trial call, whose outcome closes or reopens it.
         Each process has its own breaker, and a rejection such as a declined card is not a failure.""",
-        demonstration="The payment provider fails slowly until the breaker opens. Then it recovers.",
-        experiment=Scenario(overload_scenarios.circuit_breaker),
+        demonstration="The payment provider hangs until the breaker opens. Then it recovers.",
+        control="The payment service has no breaker.",
+        experiment=Scenario(
+            overload_scenarios.circuit_breaker,
+            "An open breaker turns slow failures into fast ones, and one trial call ends that.",
+        ),
         code=["libs/dockyard/resilience/circuit_breaker.py", "libs/dockyard/resilience/call_policy.py"],
-        page="patterns.md#circuit-breaker",
+        page="patterns/circuit-breaker.md",
     ),
     Stop(
         "rate-limiting",
         "Rate limiting",
         """One client that sends too much can use up the capacity that all clients share.
-        A rate limit gives each client a quota, here 100 orders in 10 seconds.
+        A rate limit gives each client a quota, here 5 orders in 30 seconds for a guest.
         A request over the quota gets 429, and Retry-After says when the client may try again.
-        The quota refills by 10 orders a second, so a burst of a few seconds can have more than 100.
+        The quota refills steadily, by one order every 6 seconds.
         Redis keeps each client's state, so the limit holds across all replicas.""",
-        demonstration="One customer sends orders until she gets 429, while another is served.",
-        experiment=Scenario(overload_scenarios.rate_limiting),
+        demonstration="A bot orders in a loop until it gets 429. Another customer is still served.",
+        control="There is no rate limit.",
+        experiment=Scenario(
+            overload_scenarios.rate_limiting, "Each client has its own quota, so one client cannot take what all share."
+        ),
         code=["libs/dockyard/resilience/rate_limiter.py", "services/order/admission.py"],
-        page="patterns.md#rate-limiting",
+        page="patterns/rate-limiting.md",
     ),
     Stop(
         "backpressure",
@@ -70,9 +182,27 @@ _STOPS = (
         The order service measures the age of its backlog, and responds with 429 and Retry-After while it is too old.
         Accepted orders continue, and new ones are admitted again when the backlog has drained.""",
         demonstration="The payment provider is down, so a backlog grows until new orders are refused.",
-        experiment=Scenario(overload_scenarios.backpressure),
+        control="Every order is accepted.",
+        experiment=Scenario(
+            overload_scenarios.backpressure, "Refusing new work while old work is late keeps the backlog bounded."
+        ),
         code=["libs/dockyard/resilience/backpressure.py", "services/order/admission.py"],
-        page="patterns.md#backpressure",
+        page="patterns/backpressure.md",
+    ),
+    Stop(
+        "coordination",
+        "Coordination modes",
+        """A checkout changes stock, payment and shipping, which have separate databases. Any step can be rejected.
+        An orchestrated saga makes each change at once, and a coordinator compensates them if a later one fails.
+        A choreographed saga does the same without a coordinator: each service reacts to the previous one's event.
+        Try-confirm-cancel (TCC) first places holds, and confirms or cancels them, so a failed order is never charged.
+        Two-phase commit keeps each database's transaction open and locked, and then commits or rolls back all.""",
+        demonstration="Shipping rejects one order in each of the four modes. They are shown side by side.",
+        experiment=Scenario(
+            order_scenarios.coordination, "The sagas took the money and refunded it. The other modes only held it."
+        ),
+        code=["services/order/saga.py", "libs/dockyard/saga/compiler.py"],
+        page="coordination.md",
     ),
     Stop(
         "crash-recovery",
@@ -83,9 +213,11 @@ _STOPS = (
         Each result is logged before the next step begins, so only the step in flight is sent again.
         Each participant recognises a duplicate and returns the stored result, so every step takes effect once.""",
         demonstration="The order service dies after it has charged a card. The order is completed once.",
-        experiment=Scenario(order_scenarios.crash_recovery),
+        experiment=Scenario(
+            order_scenarios.crash_recovery, "The saga's log survives its process, so another one finishes the order."
+        ),
         code=["libs/dockyard/saga/driver.py", "libs/dockyard/execution/barrier.py"],
-        page="coordination.md#orchestrated-saga",
+        page="patterns/saga.md",
     ),
     Stop(
         "3-d-secure",
@@ -96,7 +228,10 @@ _STOPS = (
         At the deadline the charge is cancelled at the provider, and the earlier steps are compensated.
         If the customer confirmed just before the cancellation, the charge is refunded. The order stays rejected.""",
         demonstration="Three orders wait for the customer. One is confirmed, one abandoned and one confirmed too late.",
-        experiment=Scenario(order_scenarios.wait_for_confirmation),
+        experiment=Scenario(
+            order_scenarios.wait_for_confirmation,
+            "A waiting saga is only a row, and its deadline compensates an abandoned order.",
+        ),
         code=["services/payment/handlers.py", "services/payment/webhooks.py", "services/order/saga.py"],
         page="coordination.md#3-d-secure",
     ),
@@ -109,36 +244,11 @@ _STOPS = (
         The operator fixes the cause and retries the step, or does it by hand and skips it with evidence.
         Each such action is recorded with the operator's name and reason.""",
         demonstration="The refund of a cancelled order is rejected. The order is parked until you repair it.",
-        experiment=Scenario(order_scenarios.repair),
+        experiment=Scenario(
+            order_scenarios.repair, "A saga that cannot finish is parked for an operator, and never forgotten."
+        ),
         code=["libs/dockyard/saga/state_machine.py", "libs/dockyard/saga/admin/service.py"],
         page="coordination.md#resolve-a-stuck-order",
-    ),
-    Stop(
-        "cqrs",
-        "CQRS and event sourcing",
-        """Command query responsibility segregation uses separate models for writes and for reads.
-        Here commands append events, which cannot serve a query such as a customer's latest orders.
-        A projection applies the events to a read model, a table that is shaped for such queries.
-        The read model lags, so a client that must see its own write sends that write's position.
-        It holds only derived data, so it can be rebuilt from the events at any time.""",
-        demonstration="The read model follows an order's events, and is then rebuilt from them.",
-        experiment=Scenario(order_scenarios.cqrs),
-        code=["services/order/read_model.py", "libs/dockyard/eventsourcing/rebuild.py"],
-        page="patterns.md#cqrs",
-    ),
-    Stop(
-        "saga",
-        "Saga",
-        """A checkout changes four databases, and no transaction spans them.
-        A saga runs it as a sequence of local transactions, and records its progress in a log.
-        If a step is rejected, it compensates the earlier steps in reverse order, such as with a refund.
-        After a crash it continues from the log, so a step can be sent twice and must be idempotent.
-        A saga is not isolated: other clients can see a charge that is refunded a moment later.""",
-        demonstration="Shipping rejects an order after its stock was deducted and its card was charged.",
-        control="The same calls without a log or compensations.",
-        experiment=transactions.saga,
-        code=["services/order/saga.py", "libs/dockyard/saga/state_machine.py"],
-        page="coordination.md#orchestrated-saga",
     ),
     Stop(
         "two-phase-commit",
@@ -153,20 +263,6 @@ _STOPS = (
         experiment=transactions.two_phase_commit,
         code=["libs/dockyard/participant/two_phase.py", "libs/dockyard/saga/compiler.py"],
         page="coordination.md#two-phase-commit-2pc",
-    ),
-    Stop(
-        "idempotency",
-        "Idempotency",
-        """After a timeout, a client does not know whether its request took effect, so it retries.
-        An operation is idempotent if repeating it has no further effect.
-        The client gives each request a key, and sends the same key with every retry.
-        The service stores the key and the result in the same transaction as the change.
-        A duplicate gets the stored result. It is delivered again, but takes effect only once.""",
-        demonstration="A client sends the same order three times with one key.",
-        control="Each request has a new key.",
-        experiment=transactions.idempotency,
-        code=["libs/dockyard/execution/barrier.py", "services/order/handlers.py"],
-        page="patterns.md#idempotency",
     ),
     Stop(
         "two-generals",
@@ -194,19 +290,6 @@ _STOPS = (
         experiment=transactions.flp,
         code=["libs/dockyard/choreography/tracker.py", "libs/dockyard/saga/state_machine.py"],
         page="coordination.md#resolve-a-stuck-order",
-    ),
-    Stop(
-        "event-sourcing",
-        "Event sourcing",
-        """A row that is updated in place shows the current state, but not how it came about.
-        With event sourcing, the stored state of an order is an append-only stream of events.
-        The service computes the current state, or any earlier one, by applying the events in order.
-        Each append names the version that it expects, so only one of two concurrent writers succeeds.
-        Events are kept forever, so the code must be able to read every old version of them.""",
-        demonstration="An order is placed and cancelled, and then replayed up to each of its events.",
-        experiment=transactions.event_sourcing,
-        code=["libs/dockyard/eventsourcing/store.py", "services/order/domain.py"],
-        page="patterns.md#event-sourcing",
     ),
     Stop(
         "vector-clocks",

@@ -8,7 +8,7 @@ from typing import Any
 from dockyard_cli.errors import HostEnvironmentError
 from lab.tour.audience import Audience
 from lab.tour.client import ShopClient, open_shop
-from lab.tour.lab import Lab
+from lab.tour.lab import CONTROL, DEFAULT, Lab
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,18 +47,29 @@ def guarantee(observation: Observation) -> Observation:
     return replace(observation, needs_pattern=True)
 
 
+class UnsuitablePlatformError(HostEnvironmentError):
+    """The platform that is up does not allow a scenario's fault. The scenario has changed nothing."""
+
+
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """An experiment for any development platform. It only calls the services' APIs and reads their databases.
+    """An experiment for a development platform, which reports what happens as it goes and leaves the platform healthy.
 
-    It reports what happens as it goes, and leaves the platform healthy. If the user has started no platform, it uses
-    the tour's shared one.
+    If the user has started no platform, it uses a temporary one. Its control always does.
+
+    Attributes:
+        lesson: The sentence with which the scenario ends.
     """
 
     play: Callable[[ShopClient[Any], Audience], Coroutine[Any, Any, Sequence[Observation]]]
+    lesson: str
 
     async def __call__(self, lab: Lab) -> Sequence[Observation]:
-        async with open_shop(lab.user_platform) if lab.user_platform else lab.shop() as shop:
+        if lab.user_platform and not lab.is_control:
+            client = open_shop(lab.user_platform)
+        else:
+            client = lab.shop(CONTROL if lab.is_control else DEFAULT)
+        async with client as shop:
             return await self.run(shop, lab.create_audience())
 
     async def run(self, shop: ShopClient[Any], audience: Audience) -> Sequence[Observation]:
@@ -94,6 +105,11 @@ class Stop:
     engines: Sequence[Callable[[], object]] = ()
 
     @property
+    def lesson(self) -> str:
+        """The lesson of a scenario. Other stops have none."""
+        return self.experiment.lesson if isinstance(self.experiment, Scenario) else ""
+
+    @property
     def lines(self) -> list[str]:
         """The lines of the explanation, without indentation."""
         return [line.strip() for line in self.explanation.splitlines()]
@@ -116,8 +132,8 @@ class Verdict:
     control: Sequence[Observation] | None = None
 
 
-def visit(stop: Stop, lab: Lab) -> Verdict:
-    """Run a stop's demonstration and its control, and judge them. Any error makes the stop fail."""
+def visit(stop: Stop, lab: Lab, *, demonstrate: bool = True, compare: bool = True) -> Verdict:
+    """Run a stop's demonstration and its control, or one of them, and judge them. Any error makes the stop fail."""
     try:
         for check_installed in stop.engines:
             check_installed()
@@ -126,17 +142,19 @@ def visit(stop: Stop, lab: Lab) -> Verdict:
     demonstration: Sequence[Observation] = ()
     try:
         with lab.stop_platforms_on_error():
-            demonstration = lab.run(stop.experiment)
-            control = replace(lab, is_control=True).run(stop.experiment) if stop.control else None
+            demonstration = lab.run(stop.experiment) if demonstrate else ()
+            control = replace(lab, is_control=True).run(stop.experiment) if compare and stop.control else None
+    except UnsuitablePlatformError as error:
+        return Verdict(stop.name, Outcome.SKIPPED, str(error))
     except Exception as error:  # noqa: BLE001  (the tour continues with the next stop)
         return Verdict(stop.name, Outcome.FAILED, f"{type(error).__name__}: {error}", demonstration)
+    if demonstrate and not demonstration:
+        return Verdict(stop.name, Outcome.FAILED, "the demonstration observed nothing")
     reason = _find_failure(demonstration, control)
     return Verdict(stop.name, Outcome.FAILED if reason else Outcome.PASSED, reason, demonstration, control)
 
 
 def _find_failure(demonstration: Sequence[Observation], control: Sequence[Observation] | None) -> str:
-    if not demonstration:
-        return "the demonstration observed nothing"
     if missed := [item.name for item in demonstration if not item.met]:
         return f"the demonstration missed: {'; '.join(missed)}"
     if control is not None and not any(item.needs_pattern for item in control):

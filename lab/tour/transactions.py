@@ -2,22 +2,10 @@
 
 import httpx
 
-from lab.tour.lab import Lab, frozen
+from lab.tour.lab import CONTROL, SHARED, Lab, frozen
 from lab.tour.stop import Observation, exactly, guarantee
 
 COUNT_PREPARED = "SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()"
-
-
-async def saga(lab: Lab) -> list[Observation]:
-    async with lab.shop() as shop:
-        stock = await shop.get_stock("bulb")
-        order_id = await shop.place("bulb", zone="AQ", coordination="naive" if lab.is_control else "orchestrated")
-        return [
-            exactly("status of the order", await shop.wait_for_status(order_id), "rejected"),
-            exactly("charges before the rejection", await shop.count_charges(), 1),
-            guarantee(exactly("cents not refunded", await shop.get_cents_kept(), 0)),
-            guarantee(exactly("units not returned to stock", stock - await shop.get_stock("bulb"), 0)),
-        ]
 
 
 async def two_phase_commit(lab: Lab) -> list[Observation]:
@@ -34,17 +22,6 @@ async def two_phase_commit(lab: Lab) -> list[Observation]:
             guarantee(exactly("units visibly deducted before the decision", visible, 0)),
             exactly("status of the order", status, "confirmed"),
             exactly("units deducted after the decision", stock - await shop.get_stock("shade"), 1),
-        ]
-
-
-async def idempotency(lab: Lab) -> list[Observation]:
-    async with lab.shop() as shop:
-        key = "" if lab.is_control else shop.new_id()
-        order_ids = [await shop.place(key=key) for _ in range(3)]
-        return [
-            exactly("requests whose order was confirmed", await shop.count_confirmed(order_ids), 3),
-            guarantee(exactly("distinct orders", len(set(order_ids)), 1)),
-            guarantee(exactly("charges", await shop.count_charges(), 1)),
         ]
 
 
@@ -95,23 +72,8 @@ async def flp(lab: Lab) -> list[Observation]:
         ]
 
 
-async def event_sourcing(lab: Lab) -> list[Observation]:
-    async with lab.shop() as shop:
-        order_id = await shop.place()
-        await shop.wait_for_status(order_id)
-        await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
-        await shop.wait("the cancellation", lambda: shop.get_order(order_id), lambda it: it["status"] == "cancelled")
-        events = (await shop.api.get("order", f"/v1/orders/{order_id}/history"))["events"]
-        replayed = [(await shop.get_order(order_id, as_of=event["version"]))["status"] for event in events]
-        expected_types = ["OrderPlaced", "OrderConfirmed", "CancelRequested", "OrderCancelled"]
-        return [
-            exactly("stored events", [event["type"] for event in events], expected_types),
-            exactly("status replayed up to each event", replayed, ["pending", "confirmed", "confirmed", "cancelled"]),
-        ]
-
-
 async def vector_clocks(lab: Lab) -> list[Observation]:
-    async with lab.shop(control_platform=lab.is_control) as shop:
+    async with lab.shop(CONTROL if lab.is_control else SHARED) as shop:
 
         async def edit(device: str, seen: dict[str, int], sku: str, quantity: int) -> list[str]:
             edits = [{"device": device, "seen": seen, "sku": sku, "quantity": quantity}]

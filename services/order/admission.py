@@ -7,12 +7,15 @@ ADR 37.
 import asyncio
 
 from dockyard import ServiceContext, UnavailableError
+from dockyard.auth import current_caller
 from dockyard.resilience import RateLimitPolicy
 from order.domain import OrderStatus
 from order.service import orders, service
+from shop.scopes import GUEST
 from shop.topics import CHECKOUTS, ORDERS
 
 RATE_LIMIT_WINDOW_SECONDS = 10
+GUEST_RATE = RateLimitPolicy("guest-orders", 5, 30)
 # A slot expires after this many times the latency target, so there is no need to follow its checkout any longer.
 SLOT_EXPIRY_FACTOR = 2
 
@@ -32,7 +35,9 @@ LAG_SECONDS_MAX = {
 
 
 def order_rate() -> RateLimitPolicy:
-    """Return the number of orders that one customer may place per window."""
+    """Return the number of orders that the caller may place per window."""
+    if current_caller().has_scope(GUEST):
+        return GUEST_RATE
     return RateLimitPolicy("orders", service.settings.rate_limit_orders_per_10s, RATE_LIMIT_WINDOW_SECONDS)
 
 

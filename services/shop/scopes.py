@@ -1,4 +1,7 @@
-"""The scopes of the shop's staff. A customer needs none: any valid token identifies one."""
+"""The scopes of the shop's users. A customer needs none: any valid token identifies one."""
+
+GUEST = "guest"
+"""A customer whose identity is not verified, and who therefore has a small quota."""
 
 STAFF = "staff"
 """Includes all of the following."""

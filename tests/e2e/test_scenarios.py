@@ -13,7 +13,6 @@ from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.status import fetch_health
-from lab.runner import without_safeguards
 from lab.shop_audit import audit_databases
 from lab.tour.audience import Audience
 from lab.tour.client import open_shop
@@ -26,9 +25,8 @@ from tests.shop_settings import DEFAULT_ORDER_LIMITS
 from tests.waiting import eventually
 
 TIMEOUT_SECONDS = 90
-NULL_SAFEGUARDS = {"order": "concurrency-limit,rate-limit", "payment": "breaker"}
-# The scenarios whose protection is missing from the platform `unguarded`. The others use `patched`.
-NEED_SAFEGUARDS = ("rate-limiting", "backpressure", "circuit-breaker")
+# The scenarios whose protection `tests.e2e.without_protection` removes. The chapters' test runs the others' controls.
+PATCHED = ("repair", "crash-recovery", "retry", "cqrs", "coordination")
 
 
 @contextmanager
@@ -45,12 +43,6 @@ def protected(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
 
 
 @pytest.fixture(scope="module")
-def unguarded(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
-    with start_shop(start_platform, PlatformOptions(entry_points=without_safeguards(NULL_SAFEGUARDS))) as platform:
-        yield platform
-
-
-@pytest.fixture(scope="module")
 def patched(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     options = PlatformOptions(entry_points={"order": ("tests.e2e.without_protection",)})
     with start_shop(start_platform, options) as platform:
@@ -61,7 +53,8 @@ def patched(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
 @pytest.mark.sweep
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_passes_and_leaves_the_platform_healthy(protected: LocalPlatform, name: str) -> None:
-    verdict = visit(STOPS[name], Lab(pytest.fail, protected))  # Progress would mean that it starts a platform.
+    # Progress would mean that it starts a platform.
+    verdict = visit(STOPS[name], Lab(pytest.fail, protected), compare=False)
 
     assert verdict.verdict == Outcome.PASSED, verdict
     report = uvloop.run(audit_databases(protected.database_urls, SystemClock(), TIMEOUT_SECONDS, print))
@@ -84,12 +77,10 @@ async def test_only_one_scenario_runs_at_a_time(protected: LocalPlatform) -> Non
 
 
 @pytest.mark.sweep
-# Without compensation, the first scenario leaves the lamp locked. So it runs last.
-@pytest.mark.parametrize("name", [*SCENARIOS][::-1])
-def test_a_scenario_fails_without_its_protection(request: pytest.FixtureRequest, name: str) -> None:
-    platform = request.getfixturevalue("unguarded" if name in NEED_SAFEGUARDS else "patched")
-
-    verdict = visit(STOPS[name], Lab(pytest.fail, platform))
+# Without compensation, the last scenario leaves the lamp locked.
+@pytest.mark.parametrize("name", PATCHED)
+def test_a_scenario_fails_without_its_protection(patched: LocalPlatform, name: str) -> None:
+    verdict = visit(STOPS[name], Lab(pytest.fail, patched), compare=False)
 
     assert verdict.verdict == Outcome.FAILED, verdict
     assert any(item.needs_pattern and not item.met for item in verdict.demonstration), verdict

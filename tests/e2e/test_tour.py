@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from lab.tour.registry import STOPS
+from lab.tour.registry import SCENARIOS, STOPS
 
 
 def run_tour(*arguments: str, timeout_seconds: float = 300, **environ: str) -> subprocess.CompletedProcess[str]:
@@ -17,15 +17,17 @@ def run_tour(*arguments: str, timeout_seconds: float = 300, **environ: str) -> s
     )
 
 
-def test_without_arguments_the_stops_are_listed() -> None:
-    assert [stop["stop"] for stop in json.loads(run_tour("--json").stdout)["stops"]] == [*STOPS]
+@pytest.mark.parametrize(("options", "names"), [([], [*SCENARIOS]), (["--experiments"], [*STOPS])])
+def test_the_list_has_the_experiments_only_on_request(options: list[str], names: list[str]) -> None:
+    assert [stop["stop"] for stop in json.loads(run_tour("--json", *options).stdout)["stops"]] == names
 
 
 @pytest.mark.sweep
-def test_an_unknown_stop_is_a_usage_error() -> None:
-    result = run_tour("saga", "paxos")
+@pytest.mark.parametrize("arguments", [["saga", "paxos"], ["--without", "repair"]])
+def test_an_unknown_stop_or_control_is_a_usage_error(arguments: list[str]) -> None:
+    result = run_tour(*arguments)
 
-    assert result.returncode == 2 and "paxos" in result.stderr
+    assert result.returncode == 2 and arguments[-1] in result.stderr
 
 
 @pytest.mark.sweep
@@ -38,9 +40,9 @@ def test_a_stop_without_its_engine_is_skipped_and_says_how_to_install_it() -> No
 
 
 @pytest.mark.sweep
-def test_a_stop_explains_itself_and_passes() -> None:
-    result = run_tour("saga")
+def test_an_experiment_explains_itself_and_passes() -> None:
+    result = run_tour("two-generals")
 
     assert result.returncode == 0, result.stdout + result.stderr
-    for text in (*STOPS["saga"].lines, "missed, as it should", "1 passed"):
+    for text in (*STOPS["two-generals"].lines, "missed, as it should", "two-generals passed"):
         assert text in " ".join(result.stdout.split())

@@ -81,7 +81,7 @@ class Publisher:
         """Accept events for the given topics, and start the relay. Without a broker, events stay in the outbox."""
         context, self._topics = self._context, topics
         if topics and broker is not None:
-            self._relay = OutboxRelay(
+            self._relay = context.safeguards.relay(
                 context.database,
                 broker,
                 context.name,

@@ -7,6 +7,7 @@ from dockyard.db.connection import Connection
 from dockyard.execution.barrier import IdempotencyBarrier
 from dockyard.execution.postgres_barrier import PostgresBarrier
 from dockyard.messaging.inbox import Inbox
+from dockyard.messaging.relay import OutboxRelay
 from dockyard.participant.termination import DecisionPolicy, cancel_durably
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
@@ -29,6 +30,9 @@ class SafeguardFactories:
 
     inbox: Callable[[Connection, str], Inbox] = Inbox
     """Creates a consumer group's inbox, which drops duplicate messages."""
+
+    relay: type[OutboxRelay] = OutboxRelay
+    """Creates the task that publishes the events in the outbox."""
 
     admission: type[AdmissionController] = AdmissionController
     """Creates the controller that applies backpressure and the concurrency limit."""

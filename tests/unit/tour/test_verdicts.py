@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from dockyard_cli.errors import HostEnvironmentError
-from lab.commands.tour import tour
+from lab.commands.tour import _print_ending, tour
 from lab.tour.lab import Lab
-from lab.tour.registry import STOPS
-from lab.tour.stop import Observation, Outcome, Stop, at_least, at_most, exactly, guarantee, visit
+from lab.tour.registry import SCENARIOS, STOPS
+from lab.tour.stop import Observation, Outcome, Scenario, Stop, Verdict, at_least, at_most, exactly, guarantee, visit
 
 FAULT, NO_FAULT = at_least("faults", 1, 1), at_least("faults", 0, 1)
 KEPT, LOST = guarantee(exactly("lost", 0, 0)), guarantee(exactly("lost", 3, 0))
@@ -89,3 +89,19 @@ def test_the_command_continues_after_a_failed_stop_and_exits_with_1(
         tour(tmp_path, run_all=True, as_json=True)
 
     assert [item["verdict"] for item in json.loads(capsys.readouterr().out)["stops"]] == ["failed", "passed"]
+
+
+@pytest.mark.parametrize(
+    ("observation", "checks", "ending", "has_table"),
+    [(KEPT, False, "A lesson.", False), (KEPT, True, "A lesson.", True), (LOST, False, "saga failed: lost", True)],
+)
+def test_a_scenario_ends_with_its_lesson_and_shows_its_checks_only_on_request_or_failure(
+    capsys: pytest.CaptureFixture[str], observation: Observation, checks: bool, ending: str, has_table: bool
+) -> None:
+    stop = replace(STOPS["saga"], experiment=Scenario(SCENARIOS["saga"].play, "A lesson."))
+    outcome = (Outcome.PASSED, "") if observation.met else (Outcome.FAILED, "lost")
+
+    _print_ending(stop, Verdict("saga", *outcome, [observation]), checks=checks)
+
+    output = capsys.readouterr().out
+    assert (output.strip().splitlines()[-1], "observed" in output) == (ending, has_table)
