@@ -17,7 +17,7 @@ ORDERS = Topic("orders", events=[OrderPlaced], publishers=["order"], subscribers
 order.publishes(ORDERS)
 
 # The limit is on the age of the oldest event that shipping has not consumed, not on the number of events.
-# The name is "consumer SUBSCRIBER-TOPIC", as in the metric `dockyard_lag_seconds`. A misspelt name limits nothing.
+# The name is "consumer SUBSCRIBER-TOPIC", as in the metric `dockyard_lag_seconds`.
 LAG_SECONDS_MAX = {"consumer shipping-orders": 60}
 order.admission_control(
     # `capacity` and `latency_seconds_max` limit the requests in flight, which is a separate protection.

@@ -32,7 +32,7 @@ stock = Table("stock", MetaData(), Column("sku", Text, primary_key=True), Column
 shipments = Table("shipments", stock.metadata, Column("order_id", Text, primary_key=True))
 
 
-@order.command()
+@order.command()  # One transaction for each idempotency key. It returns None or a model, or raises `RejectedError`.
 async def place_order(tx: Transaction, event: OrderPlaced) -> None:
     # One UPDATE both checks and deducts, so concurrent orders cannot oversell.
     update = stock.update().where(stock.c.sku == event.sku).values(available=stock.c.available - event.quantity)

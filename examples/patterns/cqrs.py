@@ -38,7 +38,7 @@ order_rows = Table(  # The read model has the columns and indexes that its query
 )
 
 
-@service.command()
+@service.command()  # A command returns None or a model, or raises `RejectedError`.
 async def place_order(tx: Transaction, event: Placed) -> None:
     order = Order(tx.new_id("order"))
     order.record(event)

@@ -8,7 +8,7 @@ from sqlalchemy import Column, Integer, MetaData, Table, Text
 
 from dockyard import Caller, IdempotencyKey, Service, Transaction, authenticate
 
-LAMP_CENTS = 4900
+LAMP_CENTS = 4999
 
 
 class Order(BaseModel):

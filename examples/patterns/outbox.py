@@ -33,6 +33,7 @@ async def place_order(tx: Transaction, new: Order) -> OrderPlaced:
     return event
 
 
+# Every route declares who may call it. `Security(anonymous)` allows anyone.
 @order.app.post("/orders", status_code=201, dependencies=[Security(authenticate)])
 async def post_order(body: Order, key: IdempotencyKey) -> OrderPlaced:
     return await place_order(body, key=key)

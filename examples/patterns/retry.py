@@ -5,7 +5,7 @@ from pydantic import BaseModel, Field
 
 from dockyard import ExternalCall, IdempotencyKey, RejectedError, RetryPolicy, Saga, SagaRun, Service, authenticate
 
-LAMP_CENTS = 4900
+LAMP_CENTS = 4999
 
 
 class Order(BaseModel):

@@ -142,7 +142,7 @@ def tour(
     finally:
         lab.stop_platforms()
     counts = Counter(verdict.verdict for verdict in verdicts)
-    if as_json or len(stops) > 1:
+    if as_json or run_all:
         print_result({"stops": verdicts}, as_json, lambda: ", ".join(f"{n} {outcome}" for outcome, n in counts.items()))
     if counts[Outcome.FAILED]:
         sys.exit(EXIT_FAILED)

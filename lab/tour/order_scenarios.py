@@ -70,9 +70,9 @@ async def coordination(shop: ShopClient[Any], audience: Audience) -> list[Observ
 
 def _summarise(entries: Sequence[Mapping[str, str]]) -> list[str]:
     """List what the participants did for an order, and then the events that connected them, if any."""
-    effects = [entry["description"].partition(":")[0] for entry in entries if entry["service"] != "order"]
-    events = [entry["description"].partition(" ")[2] for entry in entries if entry["kind"] == "message"]
-    return [*effects, "", "Through events:", *events] if events else effects
+    effects = [item["description"] for item in entries if item["service"] != "order" and item["kind"] != "message"]
+    events = [item["description"].split()[-1] for item in entries if item["kind"] == "message"]
+    return [*(effect.partition(":")[0] for effect in effects), *(["", "Through events:", *events] if events else [])]
 
 
 async def crash_recovery(shop: ShopClient[Any], audience: Audience) -> list[Observation]:

@@ -168,7 +168,7 @@ async def circuit_breaker(shop: ShopClient[Any], audience: Audience) -> list[Obs
             await shop.wait("the breaker", breaker.update, lambda seen: seen[1:] or shop.clock.monotonic() > deadline)
         # If the breaker is half-open by now, one of these may be its trial call.
         order_ids += await shop.place_many(2)
-        message = await tell_failure("A later order's", order_ids[BREAKER_CUSTOMERS:])
+        message = await tell_failure("2 more orders follow. A", order_ids[BREAKER_CUSTOMERS:])
     audience.tell("The provider recovers.")
     await shop.wait("the orders to finish", count_unfinished, lambda count: count == 0)
     states, confirmed = await breaker.update(), await shop.count_confirmed(order_ids)

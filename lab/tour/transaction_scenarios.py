@@ -1,16 +1,19 @@
 """The scenarios that keep a checkout consistent across services, each with a control that lacks the pattern."""
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import datetime
 from typing import Any
 
 from lab.card_statement import read_card_statement
-from lab.tour.audience import Audience
+from lab.tour.audience import Audience, Tone
 from lab.tour.client import FAULT_SECONDS, ShopClient
 from lab.tour.lab import frozen
 from lab.tour.stop import Observation, UnsuitablePlatformError, at_least, exactly, guarantee
 from shop.coordination_modes import CoordinationMode
+
+Line = tuple[datetime, str, Tone]
 
 # How long the control of the choreography watches an order that cannot move.
 STANDSTILL_SECONDS = 3.0
@@ -44,6 +47,7 @@ async def tcc(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
 
 async def choreography(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     mode = CoordinationMode.ORCHESTRATED if shop.is_control else CoordinationMode.CHOREOGRAPHED
+    news: list[Line] = []
     with ExitStack() as outage:
         # The order waits for the provider, so it cannot finish before the order service is frozen.
         async with shop.provider_fault(delay_seconds=FAULT_SECONDS):
@@ -52,19 +56,16 @@ async def choreography(shop: ShopClient[Any], audience: Audience) -> list[Observ
             if shop.can_signal("order"):
                 for replica in shop.platform.replicas("order"):
                     outage.enter_context(frozen(shop.platform, replica))
-                audience.tell("The order service freezes while the card is being charged.", "bad")
+                news.append((shop.clock.now(), "The order service freezes.", "bad"))
         if shop.is_control:
             await shop.wait("the charge", lambda: shop.get_payment_status(order_id), "charged".__eq__)
             await shop.clock.sleep(STANDSTILL_SECONDS)
         else:
             await shop.wait("the stock", lambda: _is_restocked(shop, order_id))
         payment, is_restocked = await shop.get_payment_status(order_id), await _is_restocked(shop, order_id)
-        text = (
-            f"Meanwhile the card is {payment}, and the lamp is {'back in' if is_restocked else 'missing from'} stock."
-        )
-        audience.tell(text, "good" if is_restocked else "bad")
-    if not shop.is_control:
-        await _tell_checkout(shop, audience, order_id)
+        if news:
+            news.append((shop.clock.now(), f"The order service resumes. The card is {payment}.", "warn"))
+    await _tell_checkout(shop, audience, order_id, news)
     return [
         guarantee(exactly("payment without the order service's help", payment, "refunded")),
         guarantee(exactly("the lamp was returned to stock", is_restocked, True)),
@@ -81,11 +82,16 @@ async def _is_restocked(shop: ShopClient[Any], order_id: str) -> bool:
     return bool(await shop.query("inventory", SELECT_DEDUCTION_STATUS, order_id) == "restocked")
 
 
-async def _tell_checkout(shop: ShopClient[Any], audience: Audience, order_id: str) -> list[str]:
-    """Report what each service did for an order, and what remains of it. Return its card statement."""
-    for entry in await shop.wait_for_timeline(order_id):
-        at = datetime.fromisoformat(entry["at"]).timestamp()
-        audience.tell(f"{entry['service']:10} {entry['description']}", at=at)
+async def _tell_checkout(
+    shop: ShopClient[Any], audience: Audience, order_id: str, news: Sequence[Line] = ()
+) -> list[str]:
+    """Report what each service did for an order, with the `news` in between. Return the order's card statement."""
+    steps: list[Line] = [
+        (datetime.fromisoformat(entry["at"]), f"{entry['service']:10} {entry['description']}", "")
+        for entry in await shop.wait_for_timeline(order_id)
+    ]
+    for at, text, tone in sorted([*steps, *news], key=lambda line: line[0]):
+        audience.tell(text, tone, at=at.timestamp())
     statement = await read_card_statement(shop.platform, order_id)
     is_lost = await shop.get_payment_status(order_id) == "charged"
     audience.tell(f"Card statement: {'; '.join(statement)}.", "bad" if is_lost else "", order_id=order_id)

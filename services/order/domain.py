@@ -4,7 +4,7 @@ pending ──confirm──▶ confirmed ──ship──▶ shipped
    ├──reject──▶ rejected(reason)  │
    └──cancel──▶ cancelled ◀───────┘
 
-See event sourcing in docs/patterns.md.
+See event sourcing in docs/patterns/event-sourcing.md.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,7 @@
 """The read side (CQRS): the projection that fills `order_view`, and the queries on it.
 
 Each query also returns the event store position that it reflects, and takes one that it must reflect at least
-(read-your-writes). See docs/patterns.md. Each finds only the orders that the caller may access.
+(read-your-writes). See docs/patterns/cqrs.md. Each finds only the orders that the caller may access.
 """
 
 from collections.abc import Sequence

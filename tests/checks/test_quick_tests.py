@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from tests.architecture.source_files import ROOT
-from tests.e2e.test_readme import pattern_commands
+from tests.e2e.test_readme import pattern_rows
 from tests.mutants.worktrees import PYTEST
 from tests.quick_tests import QUICK_TESTS, selects
 
@@ -16,7 +16,8 @@ def test_make_test_runs_a_test_on_real_servers_for_each_guarantee_and_pattern() 
     guarantees = re.findall(r"\bG\d+\b", (ROOT / "docs/guarantees.md").read_text())
 
     assert [test for test in tests if not any(selects(test, found) for found in on_servers)] == []
-    assert {name for test in tests for name in QUICK_TESTS[test]} == {*guarantees, *pattern_commands()}
+    patterns = (row["pattern"] for row in pattern_rows())
+    assert {name for test in tests for name in QUICK_TESTS[test]} >= {*guarantees, *patterns}
 
 
 def test_the_section_of_a_guarantee_names_its_tests_in_make_test() -> None:

@@ -36,6 +36,8 @@ TESTED_BLOCKS = {
 }
 # tests/integration/test_framework_guide.py runs this example, which has no file.
 RUN_EXAMPLE = ("docs/framework.md", "trips/main.py")
+# tests/e2e/test_readme.py runs the commands of these pages, and compares their outputs.
+CHAPTERS = "docs/patterns/"
 # Includes, titles of blocks, admonitions, tabs, mkdocstrings, definition lists, attribute lists and tables of contents.
 SITE_ONLY_SYNTAX = re.compile(
     r"-8<-|^ *(```[\w-]* +\S|!!! |\?\?\?\+? |=== |::: |: +\S|\[TOC\])|\{(:| [#.])", re.MULTILINE
@@ -70,6 +72,7 @@ def find_problems(block: CodeBlock) -> list[str]:
         return [] if is_excerpt(excerpt["code"], excerpt["path"]) else [f"this is not an excerpt of {excerpt['path']}"]
     # `make docs` draws the diagrams.
     is_run = excerpt is not None and (block.page, excerpt["path"]) == RUN_EXAMPLE
+    is_run |= block.page.startswith(CHAPTERS) and block.language == "text"
     if is_run or block.language == "mermaid" or (block.page, block.language) in TESTED_BLOCKS:
         return []
     return ["nothing checks this block: make it a copy or an excerpt, or test it and add it to TESTED_BLOCKS"]

@@ -1,10 +1,10 @@
-"""Tests that run the commands of the README and docs/shop.md, and check their output and links."""
+"""Tests that run the commands of the README, its chapters and docs/shop.md, and check their output and links."""
 
 import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,7 +16,12 @@ from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
 BLOCK = re.compile(r"^```sh\n(?P<commands>.*?)^```\n(\n```text\n(?P<output>.*?)^```$)?", re.MULTILINE | re.DOTALL)
-PATTERN_ROW = re.compile(r"^\| (?P<pattern>[^|]+) \| \[[^|]+\.py\) \| `(?P<command>[^`]+)`", re.MULTILINE)
+PATTERN_ROW = re.compile(
+    r"^\| \[(?P<pattern>.+)\]\((?P<chapter>docs/.+)\) \| .+ \| .+\((?P<use>examples/.+)\) \| .+\(libs/.+\) \|$",
+    re.MULTILINE,
+)
+# What differs between runs: the random part of an id, a bar, and any number except an amount of money.
+VARYING = re.compile(r"(\d+\.\d\d EUR)|(?<=_)[0-9a-f]{32}|█+|\d+(?:[,.]\d+)*")
 LINK = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)(?:#(?P<anchor>[^)]+))?\)")
 ADDRESS = re.compile(r"127\.0\.0\.1:(?P<port>[89]10\d)")
 ORDER_ID = re.compile(r"\bord_\w+")
@@ -37,28 +42,6 @@ SHORTER_COMMANDS = {
     "make demo": "make demo ARGS='--orders 60'",
     "make test": "make test ARGS=tests/docs/test_builder.py",
     "bench --seconds 5": "bench --seconds 1",
-}
-
-# What each command in the README's table of patterns must print. For `order place`, this includes the order's trace.
-PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
-    "Four coordination modes": ["Refund 49.99 EUR", "Hold of 49.99 EUR", "1 passed"],
-    "Orchestrated saga": ["rejected", "saga checkout", "compensate charge", "compensate deduct-stock"],
-    "Choreographed saga": ["confirmed", "process OrderPlaced", "process StockDeducted", "process PaymentCharged"],
-    "Try-confirm-cancel (TCC)": ["rejected", "try hold-stock", "cancel hold-stock"],
-    "Two-phase commit": ["confirmed", "prepare-stock", "commit-stock"],
-    "CQRS": ["The new table is at event", "1 passed"],
-    "Event sourcing": ["OrderPlaced", "OrderConfirmed"],
-    "Transactional outbox": ["publish OrderPlaced"],
-    "Idempotency": ["confirmed"],
-    "Retry with backoff": ["Attempt 6 failed", "1 passed"],
-    "Circuit breaker": ["The breaker is half-open", "1 passed"],
-    "Rate limiting": ["429 rate-limited", "Retry-After", "1 passed"],
-    "Backpressure": ["429 backpressure", "Backlog: 0", "1 passed"],
-    "Crash recovery": ["takes the saga over", "1 passed"],
-    "Sagas that wait": ["The saga is waiting", "Refund 49.99 EUR", "1 passed"],
-    "Repair": ["is parked", "dockyard tx retry", "1 passed"],
-    "OpenTelemetry tracing": ["POST /v1/orders", "inventory", "payment", "shipping"],
-    "Authentication and authorisation": ["HTTP/1.1 401", "www-authenticate: Bearer", "unauthenticated"],
 }
 
 
@@ -157,15 +140,24 @@ def quick_start_commands(program: str) -> list[str]:
     return block.commands
 
 
-def pattern_commands() -> dict[str, str]:
-    """Return the example command for each design pattern in the README's table, by pattern name."""
-    return {row["pattern"]: row["command"] for row in PATTERN_ROW.finditer((ROOT / "README.md").read_text())}
+def pattern_rows() -> list[re.Match[str]]:
+    """Return the rows of the README's table of patterns."""
+    return list(PATTERN_ROW.finditer((ROOT / "README.md").read_text()))
 
 
 def missing_lines(expected: Sequence[str], output: str) -> list[str]:
     """Return the expected lines that are not in the output. `…` matches any text."""
     patterns = {line: ".*".join(re.escape(part.strip()) for part in line.split("…")) for line in expected}
     return [line for line, pattern in patterns.items() if not re.search(pattern, output)]
+
+
+def missing_from_run(recorded: Sequence[str], output: str) -> list[str]:
+    """Return the lines of a recorded run that a new run lacks, apart from what differs between runs."""
+
+    def mask(text: str) -> str:
+        return " ".join(VARYING.sub(lambda match: match[1] or "", text).split())
+
+    return [line for line in recorded if mask(line) not in mask(output)]
 
 
 def anchors(page: Path) -> set[str]:
@@ -182,16 +174,27 @@ def shell(server_directory: Path) -> Iterator[DocumentedCommandRunner]:
 
 
 @pytest.mark.sweep
-def test_readme_commands_work_and_demonstrate_their_patterns(shell: DocumentedCommandRunner) -> None:
-    shell.follow("README.md")
+def test_the_readmes_commands_print_the_documented_output(shell: DocumentedCommandRunner) -> None:
+    demo, order, api = (block for block in blocks("README.md") if not any(map(block.calls, DEPLOYMENT_PROGRAMS)))
+    shell.check(demo.commands, demo.output)
+    assert missing_from_run(order.output, "".join(map(shell.run, order.commands))) == []
+    shell.check(["dockyard trace"], ["POST /v1/orders", "compensate charge", "compensate deduct-stock"])
+    shell.check(api.commands, api.output)
 
-    commands = pattern_commands()
-    for pattern, expected in PATTERN_OUTPUT.items():
-        command = commands[pattern] + (" # exit code 1" if "rejected" in expected else "")
-        shell.check([command, "dockyard trace ORDER_ID"] if "order place" in command else [command], expected)
 
-    shell.run(commands["Idempotency"])
-    shell.check([commands["Idempotency"]], [shell.order_id])
+@pytest.mark.sweep
+@pytest.mark.parametrize("row", pattern_rows(), ids=lambda row: row["pattern"])
+def test_a_chapters_commands_print_its_outputs_and_spans(shell: DocumentedCommandRunner, row: re.Match[str]) -> None:
+    without, demonstration = blocks(row["chapter"])
+    assert missing_from_run(without.output, shell.run(*without.commands)) == []
+    shell.run("dockyard up --detach")
+    output = shell.run(*demonstration.commands)
+    assert missing_from_run(demonstration.output, output) == []
+
+    advice = (ROOT / row["chapter"]).read_text().rpartition("```\n")[2].partition("##")[0]
+    quoted = re.findall(r"`([^`]+)`", advice)
+    commands = [text for text in quoted if text.startswith("dockyard ")]
+    shell.check(commands, [text for text in quoted if text not in commands])
 
 
 @pytest.mark.sweep
@@ -220,8 +223,18 @@ def test_the_quick_start_begins_with_the_demo_and_the_tests() -> None:
     assert re.fullmatch(r"make demo +# .*\d minutes.*\nmake test +# .*\d minutes.*\n", first_block["commands"])
 
 
-def test_every_row_of_the_pattern_table_is_tested() -> None:
-    assert pattern_commands().keys() == PATTERN_OUTPUT.keys()
+def test_each_pattern_has_a_short_chapter_and_a_short_example() -> None:
+    assert {ROOT / row["chapter"] for row in pattern_rows()} == set((ROOT / "docs/patterns").iterdir())
+    for row in pattern_rows():
+        assert len((ROOT / row["chapter"]).read_text().split()) <= 700, row["chapter"]
+        assert len((ROOT / row["use"]).read_text().splitlines()) <= 70, row["use"]
+
+
+def test_a_recorded_run_matches_other_times_but_not_other_words_or_amounts() -> None:
+    recorded = [" 0.4 s  Charge 49.99 EUR for ord_" + "a" * 32 + "  ███"]
+    assert missing_from_run(recorded, "12.0 s  Charge 49.99 EUR\n   for ord_" + "b" * 32) == []
+    assert missing_from_run(recorded, " 0.4 s  Charge 99.98 EUR for ord_") == recorded
+    assert missing_from_run(recorded, " 0.4 s  Refund 49.99 EUR for ord_") == recorded
 
 
 @pytest.mark.parametrize(

@@ -123,7 +123,7 @@ async def test_idempotency_charges_once_for_each_key(run: Run) -> None:
         first, second = await asyncio.gather(*(post(payment, {"lamps": 1}, "/charges", "same") for _ in range(2)))
         assert first.json() == second.json()
         assert (await post(payment, {"lamps": 2}, "/charges", "same")).status_code == 422
-        assert await payment.rows("SELECT * FROM charges") == [(first.json()["id"], "ada", 4900)]
+        assert await payment.rows("SELECT * FROM charges") == [(first.json()["id"], "ada", 4999)]
 
 
 async def test_outbox_delivers_an_event_to_a_subscriber_that_starts_later(run: Run) -> None:

@@ -44,11 +44,10 @@ def render_section(stop: Stop) -> str:
     return f"\n### {stop.title}\n\n{explanation}\n\n- **Source:** {sources}\n- **Read more:** [{title}]({stop.page})\n"
 
 
-def test_the_page_lists_every_stop() -> None:
+def test_the_page_lists_every_stop_without_a_chapter() -> None:
     before, _, rest = PAGE.read_text().partition(BEGIN)
-    table = "| Pattern | Stop | Demonstration | Control |\n|---|---|---|---|\n" + "".join(
-        map(render_row, STOPS.values())
-    )
+    rows = (render_row(stop) for stop in STOPS.values() if stop.page != f"patterns/{stop.name}.md")
+    table = "| Pattern | Stop | Demonstration | Control |\n|---|---|---|---|\n" + "".join(rows)
     sections = "".join(render_section(STOPS[name]) for name in EXPLAINED_HERE)
     generated = f"{before}{BEGIN}\n{table}\n## Concepts\n{sections}\n{END}{rest.partition(END)[2]}"
     if os.environ.get("DOCKYARD_REWRITE_TRANSCRIPTS"):

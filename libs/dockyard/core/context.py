@@ -1,5 +1,6 @@
 """The state of a running service: its settings, connection pools, background tasks and shutdown hooks."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -30,7 +31,7 @@ from dockyard.runtime.batching import Batcher
 from dockyard.runtime.certificates import get_certificate_store
 from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.runtime.failpoints import failpoint
-from dockyard.runtime.lag_registry import reported_lags
+from dockyard.runtime.lag_registry import STALL_THRESHOLD_SECONDS, find_lag
 from dockyard.runtime.settings import ServiceSettings
 
 if TYPE_CHECKING:
@@ -177,9 +178,15 @@ class ServiceContext:
             capacity: The most work that may be in flight or queued.
             latency_seconds_max: The highest latency target of the limit, and the longest wait in the queue.
             lag_seconds_max: Adds backpressure: new work is rejected while a backlog, such as ``"outbox"``, lags by more
-                than its limit. The names are those of the metric `dockyard_lag_seconds`.
+                than its limit. The names are those of the metric `dockyard_lag_seconds`. A name that is still unknown
+                after 30 seconds is logged.
         """
-        backpressure = Backpressure(name, lag_seconds_max, reported_lags()) if lag_seconds_max else None
+        backpressure = Backpressure(name, lag_seconds_max, find_lag) if lag_seconds_max else None
+        if backpressure:  # A backlog is known only after its first report.
+            timer = asyncio.get_running_loop().call_later(
+                STALL_THRESHOLD_SECONDS, backpressure.warn_about_unknown_backlogs
+            )
+            self.exit_stack.callback(timer.cancel)
         return self.safeguards.admission(
             name,
             capacity=capacity,

@@ -3,7 +3,7 @@
 The read model and its position in the event store are committed together. An event that cannot be applied blocks only
 its own stream, which is quarantined. Quarantined streams are retried with exponential backoff, and whenever a replica
 starts, because a new version may contain a fix. A stream that keeps killing the process stays quarantined until the
-projection is rebuilt. See docs/patterns.md.
+projection is rebuilt. See docs/patterns/cqrs.md.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence

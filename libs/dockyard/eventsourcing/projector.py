@@ -2,7 +2,7 @@
 
 Handlers append events (`dockyard.eventsourcing.store`), and queries read a separate table that is derived from them.
 The read model is eventually consistent. A client that needs to read its own write waits for that write's position. See
-docs/patterns.md.
+docs/patterns/cqrs.md.
 """
 
 import asyncio

@@ -1,7 +1,8 @@
 """The PostgreSQL event store for event sourcing, and the write side of CQRS.
 
 An aggregate is stored as a stream of events. Each append states the version it expects (optimistic concurrency
-control). Projections read all streams in one global order that never skips a committed event. See docs/patterns.md.
+control). Projections read all streams in one global order that never skips a committed event.
+See docs/patterns/event-sourcing.md.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -1,6 +1,6 @@
 """The PostgreSQL idempotency barrier, which detects duplicate commands with a table in the service's database.
 
-`dockyard.execution.barrier` describes the algorithm. See docs/patterns.md.
+`dockyard.execution.barrier` describes the algorithm. See docs/patterns/idempotency.md.
 """
 
 from collections.abc import Sequence

@@ -2,7 +2,8 @@
 
 The consumer group's offsets (the inbox) are updated in the same transaction as the handler's changes. Each event
 therefore takes effect once, despite duplicate deliveries and concurrent replicas. Events are not acknowledged
-individually: offsets are committed to the broker periodically, so that old events can be purged. See docs/patterns.md.
+individually: offsets are committed to the broker periodically, so that old events can be purged.
+See docs/patterns/outbox.md.
 
 A failover or restore can make a publisher's database forget events that the broker still has. So when the consumer
 starts, or its database changes servers or loses offsets, it holds back its unread events until their publishers have

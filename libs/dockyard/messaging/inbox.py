@@ -1,7 +1,7 @@
 """The inbox of the idempotent consumer: each consumer group's stream offsets, stored in its own database.
 
 An offset is updated in the same transaction as the handler's changes and never expires. Any replica can therefore
-recognize a duplicate delivery, however late it arrives. See docs/patterns.md.
+recognize a duplicate delivery, however late it arrives. See docs/patterns/outbox.md.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,7 @@
 """The transactional outbox: events are inserted in the same database transaction as the change they describe.
 
 The relay (`dockyard.messaging.relay`) publishes them after the commit, so an event is published if and only if its
-change was committed. See docs/patterns.md.
+change was committed. See docs/patterns/outbox.md.
 """
 
 from collections.abc import Collection, Mapping, Sequence

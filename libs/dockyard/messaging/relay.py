@@ -2,7 +2,7 @@
 
 The outbox table is the source of truth. Each stream's events are numbered without gaps, so the relay can detect that
 the broker has lost events and publish the stream again. An event is purged only after every subscriber that its topic
-declares has read it: first from the broker, and then from the outbox. See docs/patterns.md.
+declares has read it: first from the broker, and then from the outbox. See docs/patterns/outbox.md.
 """
 
 import asyncio

@@ -1,15 +1,19 @@
 """Backpressure: a check that rejects new requests while accepted work is too far behind.
 
 The signal is the age of a backlog, not its length. The suggested retry delay equals that age, within bounds: a problem
-that has lasted for a minute is likely to last about one more (Lindy's law; Eliazar, 2017). See docs/patterns.md.
+that has lasted for a minute is likely to last about one more (Lindy's law; Eliazar, 2017).
+See docs/patterns/backpressure.md.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from dockyard.errors import OverloadedError
+from dockyard.telemetry.logs import get_logger
 
 RETRY_AFTER_SECONDS_MIN = 1.0
 RETRY_AFTER_SECONDS_MAX = 60.0
+
+log = get_logger(__name__)
 
 
 class Backpressure:
@@ -18,18 +22,20 @@ class Backpressure:
     Args:
         name: The kind of work, for error messages: ``"trips"``.
         lag_seconds_max: The highest acceptable lag of each backlog.
-        lag_seconds: The current lag of each backlog. Background tasks keep this mapping up to date.
+        find_lag: Returns the current lag of a backlog in seconds, or None if it is not known.
     """
 
-    def __init__(self, name: str, lag_seconds_max: Mapping[str, float], lag_seconds: Mapping[str, float]) -> None:
+    def __init__(
+        self, name: str, lag_seconds_max: Mapping[str, float], find_lag: Callable[[str], float | None]
+    ) -> None:
         self._name = name
         self._lag_seconds_max = lag_seconds_max
-        self._lag_seconds = lag_seconds
+        self._find_lag = find_lag
 
     def check(self) -> None:
         """Raise `OverloadedError` if any backlog of accepted work is older than its limit, naming the oldest."""
-        lags = self._lag_seconds
-        lagging = [(lags[name], name) for name, limit in self._lag_seconds_max.items() if lags.get(name, 0.0) > limit]
+        limits = self._lag_seconds_max.items()
+        lagging = [(lag, name) for name, limit in limits if (lag := self._find_lag(name) or 0.0) > limit]
         if lagging:
             seconds, backlog = max(lagging)
             raise OverloadedError(
@@ -37,3 +43,9 @@ class Backpressure:
                 code="backpressure",
                 retry_after_seconds=min(max(seconds, RETRY_AFTER_SECONDS_MIN), RETRY_AFTER_SECONDS_MAX),
             )
+
+    def warn_about_unknown_backlogs(self) -> None:
+        """Log the backlogs whose lag is not known, because their limits have no effect."""
+        if unknown := [name for name in self._lag_seconds_max if self._find_lag(name) is None]:
+            message = "backpressure limits unknown backlogs; use the components of the metric dockyard_lag_seconds"
+            log.warning(message, extra={"backlogs": unknown})

@@ -8,7 +8,7 @@ reopens it. This module adds what pybreaker lacks:
   runs, so all concurrent tasks would be trials.
 - It times the open state with the monotonic clock. pybreaker reads the wall clock, which can jump.
 
-See docs/patterns.md.
+See docs/patterns/circuit-breaker.md.
 """
 
 import asyncio

@@ -2,7 +2,7 @@
 
 That number is the theoretical arrival time: the time by which a client that keeps to the rate would have sent all its
 requests so far. It may be at most one window ahead of the clock, so a client can use its whole quota at once.
-See docs/patterns.md.
+See docs/patterns/rate-limiting.md.
 """
 
 import math

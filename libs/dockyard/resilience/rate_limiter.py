@@ -1,7 +1,7 @@
 """Distributed rate limiting: GCRA in one Redis script, so all replicas of a service share each client's quota.
 
 While Redis is unavailable, each process enforces the full quota on its own. Clients may then get one quota per replica,
-but no request within the quota is rejected. See docs/patterns.md.
+but no request within the quota is rejected. See docs/patterns/rate-limiting.md.
 """
 
 import asyncio

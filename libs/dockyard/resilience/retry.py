@@ -1,6 +1,6 @@
 """Retry with exponential backoff and full jitter, limited by attempts, a deadline and a retry budget.
 
-See Brooker, "Exponential Backoff and Jitter", AWS, 2015, and docs/patterns.md.
+See Brooker, "Exponential Backoff and Jitter", AWS, 2015, and docs/patterns/retry.md.
 """
 
 import asyncio

@@ -41,12 +41,14 @@ def clear() -> None:
     metrics.LAG_SECONDS.clear()
 
 
-def reported_lags() -> Mapping[str, float]:
-    """Return a live mapping of each background component to the lag in seconds that it last reported.
+def find_lag(component: str) -> float | None:
+    """Return a component's lag in seconds, or None if this process does not know the component.
 
-    Unlike the metric, these values do not grow between reports, so a late poll cannot trigger backpressure.
+    Unlike the metric, a reported lag does not grow between reports, so a late poll cannot trigger backpressure.
     """
-    return _reported_lags
+    if component in _reported_lags:
+        return _reported_lags[component]
+    return _lag_functions[component]() if component in _lag_functions else None
 
 
 def stalled_components() -> Mapping[str, float]:

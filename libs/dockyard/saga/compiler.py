@@ -2,7 +2,7 @@
 
 Every plan starts with a step that does nothing, whose compensation is `on_failure`. Every plan has exactly one pivot.
 TCC and two-phase commit are sagas too: the tries or prepares are compensatable steps, the decision is the pivot, and
-the confirms or commits are retriable steps. See docs/coordination.md.
+the confirms or commits are retriable steps. See docs/patterns/tcc.md.
 """
 
 import hashlib

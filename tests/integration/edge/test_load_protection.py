@@ -83,7 +83,7 @@ async def test_a_replay_uses_its_own_quota_and_needs_no_slot(settings: ServiceSe
 
 async def test_each_refused_request_is_counted_once_and_a_replay_is_not(settings: ServiceSettings) -> None:
     service, lags = Service[ServiceSettings]("trips"), {"outbox": 0.0}
-    backpressure = Backpressure("counted", {"outbox": 1.0}, lags)
+    backpressure = Backpressure("counted", {"outbox": 1.0}, lags.get)
     service.admission_control(
         lambda context: AdmissionController(
             "counted", capacity=1, latency_seconds_max=300, clock=ManualClock(), backpressure=backpressure

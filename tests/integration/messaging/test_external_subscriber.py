@@ -16,7 +16,7 @@ from dockyard import Personal, Service, ServiceSettings, Topic, Transaction, Una
 from dockyard.erasure.eraser import Eraser
 from dockyard.jobs import queue
 from dockyard.messaging import Delivery
-from dockyard.runtime.lag_registry import reported_lags
+from dockyard.runtime.lag_registry import find_lag
 from dockyard.telemetry.tracing import UNTRACED, current_traceparent, parse_trace_id, restore_context, use_context
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
@@ -247,7 +247,7 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
         tx.after_commit(lambda: handled.append(event))
 
     async def shows_lag() -> bool:
-        return reported_lags().get(f"deferred messages of {GROUP}", 0) > 0 == reported_lags()["consumer notes-notes"]
+        return (find_lag(f"deferred messages of {GROUP}") or 0) > 0 == find_lag("consumer notes-notes")
 
     async with system.run(service) as running:
         await publish(running, a=[1, 2, 3], b=[1], c=[1], hangs=[1])

@@ -31,7 +31,7 @@ class AdmissionControllerHarness(ClientTaskGroup):
             capacity=LIMIT_MIN + QUEUE_MAX,
             latency_seconds_max=queue_timeout_seconds,
             clock=self.clock,
-            backpressure=Backpressure("orders", {"outbox": 1.0}, self.lags),
+            backpressure=Backpressure("orders", {"outbox": 1.0}, self.lags.get),
         )
         self.admitted: list[str] = []
         self.rejected: list[str] = []
