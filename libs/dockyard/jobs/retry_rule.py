@@ -117,9 +117,14 @@ def decide_retry(policy: RetryPolicy, limits: FailureLimits, attempt: AttemptFai
     """
     counts = attempt.failing_seconds >= limits.uncounted_seconds.get(attempt.cause, 0.0)
     backoff_seconds = policy.delay_seconds(attempt.failures + 2) if counts else 0.0
-    outage_seconds = min(policy.first_delay_seconds + attempt.failing_seconds / 2, policy.delay_seconds_max)
+    outage_seconds = outage_delay_seconds(policy, attempt.failing_seconds)
     is_exhausted = counts and attempt.failures + 1 >= policy.attempts_max
     parks = attempt.cause is FailureCause.FINAL or (
         is_exhausted and attempt.failing_seconds >= limits.park_after_seconds
     )
     return RetryDecision(counts, max(backoff_seconds, outage_seconds, attempt.wait_seconds), parks)
+
+
+def outage_delay_seconds(policy: RetryPolicy, failing_seconds: float) -> float:
+    """Return the delay after an attempt that does not count. It grows with the time since the first failure."""
+    return min(policy.first_delay_seconds + failing_seconds / 2, policy.delay_seconds_max)

@@ -4,7 +4,7 @@ One rule makes recovery safe: every log entry is durable before the next step be
 the steps that were in flight. Orchestrated sagas, TCC and two-phase commit all run on this loop.
 
 `dockyard.saga.state_machine` decides, `dockyard.saga.writer` writes the log, and `dockyard.saga.scheduler` finds the
-sagas to drive. See docs/coordination.md.
+sagas to drive. See docs/patterns/saga.md.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from dockyard.errors import DockyardError
 from dockyard.execution.barrier import Operation
-from dockyard.jobs.retry_rule import InterruptedTooOftenError
+from dockyard.jobs.retry_rule import InterruptedTooOftenError, outage_delay_seconds
 from dockyard.jobs.suspects import AttemptGuard
 from dockyard.runtime.clock import Clock
 from dockyard.saga.definition import Activity, SagaPlan, Step
@@ -30,6 +30,7 @@ from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,
+    FaultKind,
     Parked,
     PivotDecided,
     Resumed,
@@ -139,6 +140,7 @@ class SagaDriver:
         self._may_have_crashed = False
         self._local_commit_at: datetime | None = None
         self._paused_until: dict[tuple[str, Operation], float] = {}
+        self._failing_since: dict[tuple[str, Operation], float] = {}
         self._started_at = context.clock.monotonic()
         self._trace = SagaSpanRecorder(stored.instance, plan.mode)
 
@@ -249,17 +251,25 @@ class SagaDriver:
             return
         guard = self._guard(step.name)
         if self._paused_until.pop((step.name, operation), None) is None and instruction.delay_seconds > 0:
-            jitter = _jitter_factor(self._instance.saga_id) if state.step_state(step.name).unreachable else 1
-            await clock.sleep(instruction.delay_seconds * jitter)
+            is_outage = state.step_state(step.name).unreachable
+            await clock.sleep(self._outage_delay_seconds(step, operation) if is_outage else instruction.delay_seconds)
         is_remote = not self._is_local(step, operation)
         async with guard:
             with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
                 entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
         self._may_have_crashed &= not isinstance(entry, StepFailed | UndoFailed)
         self._pause(entry)
+        if isinstance(entry, StepFailed | UndoFailed) and entry.kind is not FaultKind.QUEUED:
+            self._failing_since.setdefault((step.name, operation), clock.monotonic())
         entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
         if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
             self._append(entry)
+
+    def _outage_delay_seconds(self, step: Step, operation: Operation) -> float:
+        """Return a delay that grows with an outage. It is the longest after a takeover, or if a participant is busy."""
+        seconds = self._context.clock.monotonic() - self._failing_since.get((step.name, operation), -math.inf)
+        retry = step.retry if operation is Operation.DO else step.undo_retry
+        return outage_delay_seconds(retry, seconds) * _jitter_factor(self._instance.saga_id)
 
     def _pause(self, entry: AnyLogEntry, age_seconds: float = 0.0) -> None:
         """If an attempt was asked to wait, let that wait take the place of its step's next backoff."""

@@ -183,8 +183,8 @@ class SagaStepState(msgspec.Struct, frozen=True):
         unreachable_attempts: Attempts before the pivot that found the participant unreachable. These are not
             `failures`.
         undo_failures: Attempts of the compensation that failed at a reachable participant, since the last resume.
-        unreachable: The last attempt found the participant unreachable and was not counted. The step is retried at its
-            maximum delay until the participant responds.
+        unreachable: The last attempt found the participant unreachable and was not counted. The step is retried, at up
+            to its maximum delay, until the participant responds.
         pending: Set if the action's last attempt since the last wake-up or takeover was pending.
         has_deadline: An attempt was pending, so the step's deadline is fixed.
         timed_out: The action was still pending at its deadline, or was asked to wait for longer than the saga may.

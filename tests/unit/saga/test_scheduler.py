@@ -378,6 +378,16 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
         }
 
 
+async def test_delay_grows_with_an_outage_after_the_pivot_and_while_compensating() -> None:
+    async with running_scheduler(rejected_steps=[("o2", "charge")]) as harness:
+        harness.shop.errors |= dict.fromkeys(("notify.do", "deduct.undo"), UnavailableError("connection refused"))
+        harness.start("o1", "o2")
+        await advance_time(harness.clock, 0.5)
+        harness.shop.errors.clear()
+        await advance_time(harness.clock, 0.5)
+        assert len(harness.stopped) == 2, "a brief outage must not cost the longest delay"
+
+
 async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
     async def network(_: Activity, attempt: ActivityAttempt, deliver: DeliverCommandCallback) -> Any:
         if attempt.saga_id == "odd" and attempt.step == "notify":
