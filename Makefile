@@ -18,7 +18,7 @@ INSTALL_SERVERS := $(BIN)/python -m dockyard_cli.local.install_servers
 PROJECTS := libs/pyproject.toml pyproject.toml
 # The wheels of the servers. The file is part of the framework's package, so that it works without a checkout.
 SERVERS := libs/dockyard_cli/local/servers.txt
-# What a generated project installs.
+# What a generated project installs. This repository uses the same uv.
 PROJECT_PINS := libs/dockyard_cli/generator/pins
 
 # The OpenAPI client generator, used by one test. It has its own environment because its dependencies conflict with
@@ -251,7 +251,7 @@ lock: $(UV)
 	$(LOCK) $(UPGRADE) requirements/deploy.in -o requirements/deploy.txt
 	$(LOCK) $(UPGRADE) requirements/patroni.in -o requirements/patroni.txt
 	$(LOCK) $(UPGRADE) requirements/peers.in -o requirements/peers.txt
-	$(LOCK) $(UPGRADE) requirements/uv.in -o requirements/uv.txt
+	$(LOCK) $(UPGRADE) --no-annotate requirements/uv.in -o $(PROJECT_PINS)/uv.txt
 
 # Parts of the stages in tests/checks/stages.py.
 
@@ -303,7 +303,7 @@ minimum-environment: $(UV)
 
 # Installation.
 
-$(UV): requirements/uv.txt
+$(UV): $(PROJECT_PINS)/uv.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
 	  echo "Dockyard needs Python 3.11 or newer: install it, or select it with make PYTHON=/path/to/python3." >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \

@@ -73,7 +73,7 @@ class DeployOptions(msgspec.Struct, frozen=True):
     name: Annotated[str, msgspec.Meta(pattern=r"^([a-z]([a-z0-9-]{0,61}[a-z0-9])?)?$")] = ""
     dockerfile: str = "Dockerfile"
     public_hosts: tuple[Annotated[str, msgspec.Meta(pattern=r"^(\*\.)?(\{service\}|[a-z0-9.-])+$")], ...] = ()
-    extras: tuple[Literal["tls", "collector", "grafana"], ...] = ()
+    extras: tuple[Literal["tls", "collector", "grafana", "kubernetes", "helm"], ...] = ()
     seed: str = ""
 
 
@@ -247,10 +247,7 @@ class System:
         Raises:
             SystemFileError: If there is no such file, or it is invalid.
         """
-        path = find_file(directory)
-        if path is None:
-            raise SystemFileError(describe_missing_file(directory))
-        return cls.load(path)
+        return cls.load(require_file(directory))
 
     @classmethod
     def load(cls, path: Path) -> "System":
@@ -392,6 +389,13 @@ def find_file(directory: Path | None = None) -> Path | None:
         return Path(os.environ[FILE_ENV])
     start = (directory or Path.cwd()).resolve()
     return next((path for parent in (start, *start.parents) if (path := parent / FILE_NAME).is_file()), None)
+
+
+def require_file(directory: Path | None = None) -> Path:
+    """Return the path of the file that `System.find` would load. Raises `SystemFileError` if there is none."""
+    if path := find_file(directory):
+        return path
+    raise SystemFileError(describe_missing_file(directory))
 
 
 def describe_missing_file(directory: Path | None = None) -> str:

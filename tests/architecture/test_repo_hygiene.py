@@ -105,10 +105,9 @@ def test_no_requirement_names_the_framework() -> None:
 @pytest.mark.parametrize("name", ["generator", "deploy", "servers", "peers", "docs", "build", "uv"])
 def test_auxiliary_requirements_are_pinned_and_hashed(name: str) -> None:
     lines = (ROOT / "requirements" / f"{name}.in").read_text().splitlines()
+    pinned = pinned_versions("pins/uv.txt" if name == "uv" else f"{name}.txt")
     for requirement in (Requirement(line) for line in lines if not line.startswith("#")):
-        assert requirement.specifier.contains(pinned_versions(f"{name}.txt")[canonicalize_name(requirement.name)]), (
-            requirement
-        )
+        assert requirement.specifier.contains(pinned[canonicalize_name(requirement.name)]), requirement
 
 
 @pytest.mark.parametrize("file", ["runtime.txt", "tools.txt", "build.txt", "pins/runtime.txt", "pins/dev.txt"])

@@ -57,13 +57,13 @@ class Project:
         """Generate a participant, and add its step to the saga before the pivot."""
         self.run(*DOCKYARD, "new", "service", name)
         saga = self.directory / "services/bookings/saga.py"
-        step = f"BOOKING.step({name}.RESERVE, lambda run: {name}.ReserveRequest(item=run.input.item, quantity=1))"
+        step = f"BOOKING.step({name}.RESERVE, lambda run: {name}.ReserveRequest(item='card', quantity=1))"
         pivot = "@BOOKING.pivot"
         saga.write_text(saga.read_text().replace(pivot, f"from contracts import {name}\n{step}\n{pivot}"))
 
-    def book(self, key: str, quantity: int) -> dict[str, Any]:
+    def book(self, key: str, rooms: int) -> dict[str, Any]:
         headers = {"Authorization": f"Bearer {self.cli('token', 'ada')}", "Idempotency-Key": key, "Prefer": "wait=30"}
-        url, body = f"http://127.0.0.1:{PORT_PREFIX}01/v1/bookings", {"item": "room", "quantity": quantity}
+        url, body = f"http://127.0.0.1:{PORT_PREFIX}01/v1/bookings", {"rooms": rooms}
         return dict(httpx.post(url, json=body, headers=headers, timeout=60, trust_env=False).raise_for_status().json())
 
 
@@ -91,15 +91,15 @@ def project(tmp_path: Path) -> Iterator[Project]:
 
 def test_a_saga_runs_in_compose_before_and_after_a_service_is_added(project: Project) -> None:
     project.compose("up", "--build", "--detach")
-    assert project.book("first", quantity=2)["status"] == "confirmed"
-    assert eventually(lambda: has_trace_of("bookings", "capacity"), TRACE_TIMEOUT_SECONDS)
+    assert project.book("first", rooms=2)["status"] == "confirmed"
+    assert eventually(lambda: has_trace_of("bookings", "rooms", "billing"), TRACE_TIMEOUT_SECONDS)
 
     # The volumes, with their secrets and databases, are kept.
     project.add_participant("gift_cards")
     project.compose("up", "--build", "--detach")
-    assert project.book("second", quantity=2)["status"] == "confirmed"
-    assert project.book("third", quantity=11)["status"] == "rejected"
-    assert eventually(lambda: has_trace_of("bookings", "capacity", "gift_cards"), TRACE_TIMEOUT_SECONDS)
+    assert project.book("second", rooms=2)["status"] == "confirmed"
+    assert project.book("third", rooms=6)["status"] == "rejected"
+    assert eventually(lambda: has_trace_of("bookings", "rooms", "billing", "gift_cards"), TRACE_TIMEOUT_SECONDS)
     assert json.loads(project.cli("audit", "--json"))["violations"] == 0
     with sign_in(project.cli("console", "link")) as console:
-        wait_for_replicas(console, Counter(["bookings", "capacity", "gift_cards"]))
+        wait_for_replicas(console, Counter(["bookings", "rooms", "billing", "gift_cards"]))

@@ -12,14 +12,15 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from dockyard_cli.deployment import create_deployment, find_changes, write_generated_files
-from dockyard_cli.deployment.render import render_generated_files
+from dockyard_cli.deployment import find_changes, write_generated_files
+from dockyard_cli.deployment.render import OVERLAYS, render_generated_files
 from dockyard_cli.remote_deployment import RemoteDeployment
 from dockyard_cli.system import SystemFileError
 from tests.deploy.conftest import create_secrets
 from tests.deploy.varied_project import (
     FIRST_SERVICES,
     LATER_SERVICES,
+    create_deployment,
     create_varied_project,
     write_missing_services,
     write_system,
@@ -33,8 +34,8 @@ def snapshot(directory: Path) -> dict[str, str]:
 
 def generate(directory: Path, *options: str) -> tuple[int, Any]:
     command = [sys.executable, "-m", "dockyard_cli", "deploy", "generate", "--json", *options]
-    result = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, check=False)
-    return result.returncode, json.loads(result.stdout)
+    result = subprocess.run(command, cwd=directory, capture_output=True, check=False)
+    return result.returncode, json.loads(result.stdout or result.stderr)
 
 
 def compose_services(directory: Path) -> dict[str, Any]:
@@ -54,6 +55,55 @@ def test_check_reports_stale_files_until_they_are_generated(tmp_path: Path) -> N
     assert generate(tmp_path, "--check") == (0, {"stale": []})
 
 
+@pytest.mark.parametrize(
+    "table",
+    [
+        "",
+        '[deploy]  # Mine.\nextras = ["tls"]\n',
+        '[deploy]\nname = "trips"\n',
+        "deploy = {extras = []}\n",
+        'deploy.name = "a"\n',
+    ],
+)
+def test_kubernetes_and_helm_are_added_on_request_and_then_kept_up_to_date(tmp_path: Path, table: str) -> None:
+    text = f"{table}[services.trips]  # Mine too.\n"
+    create_deployment(write_system(tmp_path, text))
+    assert not (tmp_path / "k8s").exists()
+
+    assert "dockyard.toml" in generate(tmp_path, "--helm")[1]["changed"]
+    assert {path for path in snapshot(tmp_path / "k8s") if not path.startswith("chart/")} == {"base/namespace.yaml"}
+    changed = generate(tmp_path, "--kubernetes", "--helm")[1]["changed"]
+    assert {"k8s/base/trips.yaml", "k8s/overlays/prod/kustomization.yaml"} < {*changed}
+    assert generate(tmp_path, "--kubernetes") == (0, {"changed": []})
+
+    new_text = (tmp_path / "dockyard.toml").read_text()
+    assert (new_text.count("Mine"), new_text.count("helm")) == (text.count("Mine"), 1)
+    changes = find_changes(write_system(tmp_path, new_text + "\n[services.cars]\n"))
+    assert {tmp_path / "k8s/base/cars.yaml", tmp_path / "k8s/chart/values.yaml"} < changes.keys()
+
+
+def test_an_extra_that_is_removed_leaves_only_the_users_files(tmp_path: Path) -> None:
+    create_deployment(write_system(tmp_path, FIRST_SERVICES))
+    write_generated_files(write_system(tmp_path, FIRST_SERVICES.replace(', "helm"', "")))
+    assert snapshot(tmp_path / "k8s/chart") == {} and (tmp_path / "k8s/base/namespace.yaml").exists()
+    write_generated_files(write_system(tmp_path, FIRST_SERVICES.replace('"kubernetes", "helm"', "")))
+    assert snapshot(tmp_path / "k8s").keys() == {path.removeprefix("k8s/") for path in OVERLAYS}
+    with pytest.raises(SystemFileError, match=r"\[deploy\]: Invalid enum value 'nomad'"):
+        write_system(tmp_path, FIRST_SERVICES.replace("helm", "nomad"))
+
+
+@pytest.mark.parametrize(("option", "message"), [("--check", "without --check"), ("--kubernetes", "not marked")])
+def test_a_refused_request_for_a_chart_changes_no_file(tmp_path: Path, option: str, message: str) -> None:
+    text = "[services.trips]\n"
+    create_deployment(write_system(tmp_path, text))
+    (tmp_path / "k8s/chart").mkdir(parents=True)
+    (tmp_path / "k8s/chart/Chart.yaml").write_text("name: mine\n")
+    before = snapshot(tmp_path)
+    code, report = generate(tmp_path, "--helm", option)
+    assert code == 2 and message in str(report)
+    assert (snapshot(tmp_path), (tmp_path / "dockyard.toml").read_text()) == (before, text)
+
+
 def test_an_edited_or_deleted_file_is_stale(tmp_path: Path) -> None:
     system = create_varied_project(tmp_path)
     edited, deleted = tmp_path / "k8s/base/trips.yaml", tmp_path / "docker-compose.yml"
@@ -65,9 +115,10 @@ def test_an_edited_or_deleted_file_is_stale(tmp_path: Path) -> None:
 def test_adding_services_later_gives_the_same_files_and_removing_them_leaves_none(tmp_path: Path) -> None:
     """The files that the user owns are written only once, so this fails if one of them depends on the services."""
     small, large = tmp_path / "small", tmp_path / "large"
-    for directory, text in {small: "", large: LATER_SERVICES + '[deploy]\nextras = ["tls"]'}.items():
+    with_tls = FIRST_SERVICES.replace('"helm"', '"helm", "tls"')
+    for directory, text in {small: FIRST_SERVICES, large: with_tls + LATER_SERVICES}.items():
         directory.mkdir()
-        create_deployment(write_system(directory, FIRST_SERVICES + text))
+        create_deployment(write_system(directory, text))
     small_files, large_files = snapshot(small), snapshot(large)
 
     write_generated_files(write_system(small, (large / "dockyard.toml").read_text()))
@@ -78,11 +129,14 @@ def test_adding_services_later_gives_the_same_files_and_removing_them_leaves_non
 
 def test_the_users_files_and_copies_are_kept(tmp_path: Path) -> None:
     system = create_varied_project(tmp_path)
-    (tmp_path / "Dockerfile").write_text("FROM scratch\n")
+    (tmp_path / "k8s/overlays/prod/network-policy.yaml").unlink()
+    (tmp_path / "k8s/overlays/prod/kustomization.yaml").write_text("resources: [../../base]\n")
     (tmp_path / "k8s/base/ingress.yaml").write_text("kind: Ingress\n")
     shutil.copytree(tmp_path / "k8s/overlays/dev", tmp_path / "k8s/overlays/staging")
     shutil.copy(tmp_path / "k8s/chart/values.yaml", tmp_path / "k8s/chart/staging.yaml")
-    assert create_deployment(system) == []
+    assert find_changes(system) == {}
+    (tmp_path / "k8s/base/kustomization.yaml").unlink()
+    assert tmp_path / "k8s/overlays/prod/kustomization.yaml" not in find_changes(system)
 
 
 def test_the_charts_alerts_follow_the_projects(tmp_path: Path) -> None:
@@ -103,7 +157,7 @@ def test_a_hand_written_file_is_not_overwritten(tmp_path: Path) -> None:
         find_changes(system)
     with pytest.raises(SystemFileError, match=r"docker-compose\.yml is not marked as generated"):
         create_deployment(system)
-    assert snapshot(tmp_path) == {"docker-compose.yml": "services: {}\n"}
+    assert snapshot(tmp_path) == {"docker-compose.yml": "services: {}\n", "Dockerfile": ""}
 
 
 @pytest.mark.parametrize(
@@ -115,7 +169,6 @@ def test_a_hand_written_file_is_not_overwritten(tmp_path: Path) -> None:
         ),
         ('deploy = {simulates = "https://hotels.example"}', "can only call and be called through `http_peers`"),
         ("deploy = {memory = 512}", r"\[services.hotels.deploy\]: unknown key `memory`"),
-        ('[deploy]\nextras = ["helm"]', r"\[deploy\]: Invalid enum value 'helm'"),
     ],
 )
 def test_a_system_that_cannot_be_deployed_changes_no_file(tmp_path: Path, text: str, message: str) -> None:

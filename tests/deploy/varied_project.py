@@ -3,11 +3,12 @@
 from pathlib import Path
 
 from dockyard_cli import System
-from dockyard_cli.deployment import create_deployment, write_generated_files
+from dockyard_cli.deployment import apply_changes, find_changes, write_generated_files
 
 FIRST_SERVICES = """
 name = "travel_agency"
 sources = ["services"]
+deploy = {extras = ["kubernetes", "helm"]}
 
 [services.trips]
 peers = ["hotels"]
@@ -36,6 +37,12 @@ def write_system(directory: Path, text: str) -> System:
     (directory / "services").mkdir(exist_ok=True)
     (directory / "dockyard.toml").write_text(text)
     return System.find(directory)
+
+
+def create_deployment(system: System) -> list[Path]:
+    """Write a system's first deployment files, and return their paths."""
+    Path(system.root, "Dockerfile").touch()
+    return apply_changes(find_changes(system))
 
 
 def create_varied_project(directory: Path) -> System:

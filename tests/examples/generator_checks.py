@@ -29,7 +29,7 @@ class Project:
         self.address = DOCUMENTED_ADDRESS
         ignored = ("PYTHON", "PYTEST", "MAKE", "MFLAGS", "ARGS", "DOCKYARD", "VIRTUAL_ENV")
         self.environ = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
-        self.environ |= {"DOCKYARD_HOME": str(parent / "home"), "PIP_COMPILE": "false"}
+        self.environ |= {"DOCKYARD_HOME": str(parent / "home")}
         self.environ["PYTEST_ADDOPTS"] = FEW_CRASHES
 
     def run(self, command: str) -> str:
@@ -83,11 +83,11 @@ def project() -> Iterator[Project]:
 
 def test_a_user_adds_the_first_service_to_an_empty_project() -> None:
     with generate_project("--empty") as project:
-        ((install, *add_service),) = read_commands((project.directory / "README.md").read_text())
+        (install, *add_service), add_deployment = read_commands((project.directory / "README.md").read_text())
         project.run(install)
         assert " 1 skipped in " in project.run("make check test")
         assert "run `dockyard new service NAME`" in project.run("! make up 2>&1")
-        for command in add_service:
+        for command in (*add_service, *add_deployment):
             project.run(command)
         check_deployment_files(project.directory, "trips")
         assert "skipped" not in project.run("make check test ARGS=\"-k 'not crash'\"")
@@ -95,18 +95,30 @@ def test_a_user_adds_the_first_service_to_an_empty_project() -> None:
 
 def test_a_user_runs_the_project_and_adds_services(project: Project) -> None:
     follow_the_readme(project)
+    follow_the_instructions_for_assistants(project)
     project.activate()
     add_a_participant(project)
     add_a_coordinator_and_grpc(project)
+    add_packages(project)
     upgrade_the_framework(project)
 
 
 def follow_the_readme(project: Project) -> None:
     readme = (project.directory / "README.md").read_text()
-    ((start, request),) = read_commands(readme)
+    (start, request), add_deployment = read_commands(readme)
     project.run(start)
     assert [re.sub(r"booking_\w+", "booking_…", project.run(request))] == read_blocks(readme, "text")
     assert re.search(r"^=+ \d+ passed, \d+ deselected in ", project.run("make check test"), re.MULTILINE)
+    assert not (project.directory / "k8s").exists()
+    for command in add_deployment:
+        project.run(command)
+
+
+def follow_the_instructions_for_assistants(project: Project) -> None:
+    (commands,) = read_blocks((project.directory / "AGENTS.md").read_text(), "sh")
+    project.run("make down")
+    project.run(commands.replace("SERVICE", "notes"))
+    project.run("make up")
 
 
 def add_a_participant(project: Project) -> None:
@@ -141,6 +153,7 @@ def check_deployment_files(directory: Path, service: str) -> None:
     resources = yaml.safe_load((base / "kustomization.yaml").read_text())["resources"]
     objects = [item for name in resources for item in yaml.safe_load_all((base / name).read_text())]
     assert {"Deployment", "Service"} <= {item["kind"] for item in objects if item["metadata"]["name"] == service}
+    assert service in yaml.safe_load((directory / "k8s/chart/values.yaml").read_text())["services"]
 
 
 def add_a_coordinator_and_grpc(project: Project) -> None:
@@ -156,6 +169,13 @@ def add_a_coordinator_and_grpc(project: Project) -> None:
     project.run("make proto fmt && dockyard check --accept && make check")
     assert {path: path.read_text() for path in stubs} == stubs
     project.run("pytest tests/test_{rentals,bikes,name_of*}.py -k 'not crash and not TestReserve'")
+
+
+def add_packages(project: Project) -> None:
+    """Pin a package for the image and one for development. Each needs a package that the framework has pinned too."""
+    project.run("echo httpx-aiohttp >>requirements.in; echo pytest-timeout >requirements-dev.in")
+    project.run("make lock install && python -c 'import httpx_aiohttp, pytest_timeout' && python -m pip check")
+    assert "://" not in project.run("cat requirements.txt requirements-dev.txt")
 
 
 def upgrade_the_framework(project: Project) -> None:

@@ -53,5 +53,5 @@ def test_the_generated_project_passes_its_check(project: UserShell) -> None:
 
 
 def test_the_generated_project_books_rejects_and_recovers(project: UserShell) -> None:
-    output = project.run("pytest --quiet -k 'confirmed_or_rejected or migrations or after-write:PivotDecided'")
-    assert re.search(r"^\d+ passed, \d+ deselected in ", output, re.MULTILINE)
+    output = project.run("pytest --quiet --crash-sample 1 -k 'confirmed_or_rejected or every_crash'")
+    assert re.search(r"^4 passed, \d+ deselected in ", output, re.MULTILINE)

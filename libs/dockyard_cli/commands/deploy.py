@@ -11,7 +11,7 @@ import typer
 from rich.console import Group
 
 from dockyard.runtime.urls import is_host_port
-from dockyard_cli.deployment import apply_changes, find_changes
+from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
@@ -22,7 +22,7 @@ from dockyard_cli.options_and_output import (
     print_stderr,
 )
 from dockyard_cli.redis_rules import SENTINEL_RULES, service_rules
-from dockyard_cli.system import NO_SERVICES, System
+from dockyard_cli.system import NO_SERVICES, System, require_file
 from dockyard_cli.tables import PlainTextLine
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
@@ -49,16 +49,21 @@ def register(app: typer.Typer) -> None:
 
 
 def generate_files(
+    kubernetes: Annotated[bool, typer.Option("--kubernetes", help="Add Kubernetes manifests for Kustomize.")] = False,
+    helm: Annotated[bool, typer.Option("--helm", help="Add a Helm chart.")] = False,
     check: Annotated[bool, typer.Option("--check", help="Change nothing, and fail if a file is stale.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Generate the Compose file, the Kubernetes manifests and chart, and the Prometheus targets from dockyard.toml.
+    """Generate the Compose file from dockyard.toml, and the Kubernetes manifests or Helm chart if the system has them.
 
-    Run it after you change dockyard.toml, and commit the result. It writes and removes only files that are marked as
-    generated.
+    Run it after you change dockyard.toml, and commit the result. It replaces and removes only files that are marked as
+    generated. Pass --kubernetes or --helm once: they are recorded in dockyard.toml, in the key `extras`.
     """
+    extras = [name for name, is_requested in {"kubernetes": kubernetes, "helm": helm}.items() if is_requested]
+    if check and extras:
+        raise typer.BadParameter(f"--{extras[0]} adds files: run it once without --check, and --check then covers them")
     system = System.find()
-    changes = find_changes(system)
+    changes = find_changes_to_add(require_file(), extras) if extras else find_changes(system)
     if not check:
         apply_changes(changes)
     paths = [str(path.relative_to(system.root)) for path in changes]

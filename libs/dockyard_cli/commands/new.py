@@ -21,7 +21,7 @@ from dockyard_cli.generator.service import (
     describe_step,
 )
 from dockyard_cli.options_and_output import JsonOption, print_line, print_result, print_wrapped
-from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError, describe_missing_file, find_file
+from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, require_file
 
 
 def register(app: typer.Typer) -> None:
@@ -43,7 +43,7 @@ def project(
     empty: Annotated[bool, typer.Option("--empty", help="Leave out the sample services.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Create a project with a sample coordinator and participant, tests and deployment files.
+    """Create a project with a sample saga across three services, their tests and a Compose file.
 
     The project gets a copy of this version of the framework, as a wheel. Its README says how to run it.
     """
@@ -78,9 +78,7 @@ def service(
     """
     if coordinator and (participant or called_by):
         raise typer.BadParameter("--coordinator cannot be combined with --participant or --called-by")
-    file = find_file()
-    if file is None:
-        raise SystemFileError(describe_missing_file())
+    file = require_file()
     system = System.load(file)
     caller = "" if coordinator else choose_caller(system, called_by)
     files = add_service(file, NewService(name, COORDINATOR if coordinator else PARTICIPANT, grpc), caller)

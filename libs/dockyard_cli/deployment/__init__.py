@@ -3,6 +3,6 @@
 `model` derives what each service needs, `render` fills the templates with it, and `files` writes the result.
 """
 
-from dockyard_cli.deployment.files import apply_changes, create_deployment, find_changes, write_generated_files
+from dockyard_cli.deployment.files import apply_changes, find_changes, find_changes_to_add, write_generated_files
 
-__all__ = ["apply_changes", "create_deployment", "find_changes", "write_generated_files"]
+__all__ = ["apply_changes", "find_changes", "find_changes_to_add", "write_generated_files"]

@@ -1,7 +1,11 @@
 """Comparison of a system's deployment files with their templates, and the writes that bring them up to date."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
+
+import msgspec
+import tomlkit
 
 from dockyard_cli.deployment import render
 from dockyard_cli.errors import translate_write_errors
@@ -21,9 +25,24 @@ def find_changes(system: System) -> Changes:
     if not Path(system.root, system.deploy.dockerfile).is_file():
         raise SystemFileError(
             f"{system.root} has no {system.deploy.dockerfile}: set `dockerfile` in the table [deploy] of {FILE_NAME}, "
-            "or copy the Dockerfile and k8s/overlays from a project of `dockyard new project`"
+            "or copy the Dockerfile and .dockerignore from a project of `dockyard new project`"
         )
     return _compare(system)
+
+
+def find_changes_to_add(file: Path, extras: Sequence[str]) -> Changes:
+    """Return the changes that add to the key `extras` of a `dockyard.toml`, and bring the generated files up to date.
+
+    Raises:
+        SystemFileError: As `find_changes` does.
+    """
+    system = System.load(file)
+    missing = [name for name in extras if name not in system.deploy.extras]
+    options = msgspec.structs.replace(system.deploy, extras=(*system.deploy.extras, *missing))
+    changes = find_changes(replace(system, deploy=options))
+    document = tomlkit.parse(file.read_text(encoding="utf-8"))
+    document.setdefault("deploy", {}).setdefault("extras", []).extend(missing)
+    return {file.resolve(): tomlkit.dumps(document), **changes} if missing else changes
 
 
 def apply_changes(changes: Changes) -> list[Path]:
@@ -55,16 +74,6 @@ def write_generated_files(system: System) -> list[Path]:
     return apply_changes(_compare(system)) if _read_generated_files(Path(system.root)) else []
 
 
-def create_deployment(system: System) -> list[Path]:
-    """Write a new project's deployment files, and return their paths. Existing files that the user owns are kept.
-
-    Raises:
-        SystemFileError: If the system cannot be deployed, or a hand-written file is in the way. Nothing is written.
-    """
-    owned = {Path(system.root, path): text for path, text in render.render_owned_files(system).items()}
-    return apply_changes({**{path: text for path, text in owned.items() if not path.exists()}, **_compare(system)})
-
-
 def _compare(system: System) -> Changes:
     root = Path(system.root)
     existing = _read_generated_files(root)
@@ -75,6 +84,10 @@ def _compare(system: System) -> Changes:
             "move your changes to docker-compose.override.yml or an overlay, and delete it"
         )
     removed = dict.fromkeys(sorted(existing.keys() - wanted.keys()))
+    if root / render.KUSTOMIZATION in wanted.keys() - existing.keys():
+        overlays = {root / path: text for path, text in render.render_overlays(system).items()}
+        # They come first, so that the next run completes an interrupted one.
+        wanted = {path: text for path, text in overlays.items() if not path.exists()} | wanted
     return {**{path: text for path, text in wanted.items() if existing.get(path) != text}, **removed}
 
 

@@ -21,6 +21,14 @@ def render(template: str, **values: object) -> str:
     return _create_environment().get_template(f"{template}.jinja").render(values)
 
 
+def render_directory(directory: str, **values: object) -> dict[Path, str]:
+    """Render every template in a directory, such as `project`, and return the texts by their paths within it."""
+    templates = [Path(name.removesuffix(".jinja")) for name in _create_environment().list_templates(["jinja"])]
+    return {
+        path.relative_to(directory): render(str(path), **values) for path in templates if path.parts[0] == directory
+    }
+
+
 @cache
 def _create_environment() -> jinja2.Environment:
     environment = jinja2.Environment(

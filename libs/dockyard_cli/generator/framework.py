@@ -21,7 +21,7 @@ LOCATION_FILE = Path("vendor/framework.txt")
 LOCATION_HEADER = (
     "# Never list the framework by its name alone: in a registry, that name may belong to another project."
 )
-# The versions and hashes of the framework's dependencies, and of the development tools. `make lock` writes them.
+# The versions and hashes of the framework's dependencies, the development tools and uv. `make lock` writes them.
 PINS = Path(__file__).with_name("pins")
 WHEEL_METADATA = b"Wheel-Version: 1.0\nGenerator: dockyard\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 

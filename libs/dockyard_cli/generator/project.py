@@ -1,26 +1,14 @@
-"""Generation of a new project: two sample services or none, their tests, and the files to build and deploy them."""
+"""Generation of a new project: three sample services or none, their tests, and the files to build and run them."""
 
 import shutil
 import sys
 import tempfile
 from pathlib import Path
 
-from dockyard_cli.deployment import create_deployment
-from dockyard_cli.generator.files import GeneratorError, check_absent, render, undo_on_error, write_files
+from dockyard_cli.deployment import apply_changes, find_changes
+from dockyard_cli.generator.files import GeneratorError, check_absent, render_directory, undo_on_error, write_files
 from dockyard_cli.generator.framework import Framework
-from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, render_contracts_package
-from dockyard_cli.system import FILE_NAME, SNAPSHOT_FILE_NAME, System, default_name
-
-REQUIREMENTS_FILES = ("requirements.in", "requirements.txt", "requirements-dev.in", "requirements-dev.txt")
-# The template of each file that belongs to no service.
-TEMPLATES = {
-    **{name: name for name in (FILE_NAME, "README.md", "Makefile", "pyproject.toml", *REQUIREMENTS_FILES)},
-    # The output of `dockyard check --accept` in a new project. A test compares them.
-    SNAPSHOT_FILE_NAME: SNAPSHOT_FILE_NAME,
-    ".gitignore": "gitignore",
-    ".github/workflows/ci.yml": "workflow.yml",
-}
-SAMPLES = (NewService("bookings", COORDINATOR, participant="capacity"), NewService("capacity", PARTICIPANT))
+from dockyard_cli.system import FILE_NAME, System, default_name
 
 
 def create_project(directory: Path, framework: Framework, *, samples: bool = True) -> list[Path]:
@@ -54,14 +42,8 @@ def create_project(directory: Path, framework: Framework, *, samples: bool = Tru
 def _write_project(root: Path, name: str, framework: Framework, *, samples: bool) -> None:
     python_version = "{}.{}".format(*sys.version_info)
     values = {"name": name, "framework": framework, "python_version": python_version, "samples": samples}
-    # pytest and mypy fail in a project that has no test.
-    extra = "services/invariants.py" if samples else "tests/test_services.py"
-    templates = TEMPLATES | {extra: extra}
-    write_files({root / path: render(f"project/{template}", **values) for path, template in templates.items()})
-    (root / "services").mkdir(exist_ok=True)
+    # The directory `empty` has a test too, because pytest and mypy fail in a project without one.
+    for directory in ("project", "sample" if samples else "empty"):
+        write_files({root / path: text for path, text in render_directory(directory, **values).items()})
     write_files(framework.create_files(root))
-    system, source = System.load(root / FILE_NAME), root / "services"
-    write_files(render_contracts_package(system, source))
-    for service in SAMPLES if samples else ():
-        write_files(service.render(system, source))
-    create_deployment(system)
+    apply_changes(find_changes(System.load(root / FILE_NAME)))

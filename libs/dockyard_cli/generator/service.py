@@ -37,13 +37,11 @@ class NewService:
         name: The name of the service and of its package.
         role: `PARTICIPANT` or `COORDINATOR`.
         grpc: True to add a gRPC API for clients, with a .proto file.
-        participant: A generated participant that the coordinator's saga calls. By default it has only local steps.
     """
 
     name: str
     role: str
     grpc: bool = False
-    participant: str = ""
 
     def render(self, system: System, source: Path) -> dict[Path, str]:
         """Return the service's files, with its package in the directory `source`."""
@@ -66,8 +64,6 @@ class NewService:
             "hyphenated": self.name.replace("_", "-"),
             "grpc": self.grpc,
             "api": api,
-            "participant": self.participant,
-            "has_two_phase": self.role == COORDINATOR and bool(self.participant),
             "contracts": system.contracts,
         }
         return {package / "__init__.py": ""} | {path: render(name, **values) for path, name in templates.items()}
@@ -107,7 +103,7 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
     source = _find_source(system, needs_contract=service.role == PARTICIPANT)
     files = service.render(system, source)
     if service.role == PARTICIPANT and not _contracts_directory(system, source).exists():
-        files |= render_contracts_package(system, source)
+        files[_contracts_directory(system, source) / "__init__.py"] = render("project/services/contracts/__init__.py")
     for path, text in [(path, text) for path, text in files.items() if path.suffix == ".proto"]:
         stubs = _compile_stubs(path.relative_to(Path(system.root, "proto")), text)
         files |= {source / name: stub for name, stub in stubs.items()}
@@ -116,12 +112,6 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
     with undo_on_error(files):
         write_files(files)
         return [*files, *([] if system.embedded_names else write_generated_files(System.load(file)))]
-
-
-def render_contracts_package(system: System, source: Path) -> dict[Path, str]:
-    """Return the files of an empty package of contracts."""
-    docstring = '"""What the services know about each other. A service imports these modules, never another service."""'
-    return {_contracts_directory(system, source) / "__init__.py": docstring + "\n"}
 
 
 def choose_caller(system: System, requested: str) -> str:

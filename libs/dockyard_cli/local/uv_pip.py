@@ -2,7 +2,8 @@
 
 uv reads neither pip's configuration files nor its environment variables, so it would bypass a private index and
 distrust a private certificate authority that pip is set up for. This module passes those settings on. It runs before
-any other package is installed, so it imports only the standard library.
+any other package is installed, so it imports only the standard library. The Makefile of every generated project names
+this file's path.
 """
 
 import ast

@@ -1,7 +1,5 @@
 """Tests of `dockyard new` that run no generated service. tests/examples/generator_checks.py runs them."""
 
-import asyncio
-import os
 import re
 import shutil
 import subprocess
@@ -15,7 +13,7 @@ import yaml
 
 from dockyard_cli.check.inspection import inspect_system
 from dockyard_cli.check.snapshot_file import read_snapshot
-from dockyard_cli.deployment import find_changes
+from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
 from dockyard_cli.generator.framework import Framework, vendor_framework
@@ -24,28 +22,11 @@ from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService,
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import copy_travel
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
 
 LOYALTY = NewService("loyalty", PARTICIPANT)
 GIT_URL = "git+ssh://git@git.example/dockyard.git@v1#subdirectory=libs"
-REQUEST_TWO_PHASE = """
-import asyncio, sys
-from bookings.handlers import NewBooking, start_booking
-from bookings.main import service
-from tests.running_service import describe, run_service, together
-
-async def main():
-    new = NewBooking(owner="ada", item="room", quantity=1, protocol="twophase")
-    production = {"auth_development_key": "", "auth_issuer": "https://127.0.0.1:1"}
-    peers = {"peers": {"capacity": "127.0.0.1:1"}, "peer_secrets": {"capacity": "s" * 32}}
-    for settings in ({}, {"allow_two_phase": True}):
-        async with run_service(service, sys.argv[1], **production, **peers, **settings):
-            print(describe(*await together(start_booking(new))))
-
-asyncio.run(main())
-"""
 
 
 @pytest.fixture(scope="module")
@@ -90,18 +71,18 @@ def test_project_pins_its_dependencies_and_vendors_the_framework(file: Path) -> 
     assert not pins.keys() & {"dockyard", "hypothesis"}
 
 
-@pytest.mark.parametrize("name", ["Makefile", "Dockerfile"])
-def test_project_downloads_no_package_without_a_hash(pristine: Path, name: str) -> None:
-    installs = re.findall(r"pip install .*", (pristine / name).read_text())
+@pytest.mark.parametrize(("name", "count"), [("Makefile", 3), ("Dockerfile", 2)])
+def test_project_downloads_no_package_without_a_hash(pristine: Path, name: str, count: int) -> None:
+    installs = re.findall(r"(?:pip|PIP\)) install .*", (pristine / name).read_text())
     (framework,) = [command for command in installs if "--require-hashes" not in command]
-    assert len(installs) == 2 and "--no-deps -r vendor/framework.txt" in framework
+    assert len(installs) == count and "--no-deps -r vendor/framework.txt" in framework
 
 
 def test_an_empty_project_has_no_samples_and_gets_its_deployment_files_with_its_first_service(tmp_path: Path) -> None:
     create_project(tmp_path / "project", Framework.parse(GIT_URL), samples=False)
     file = tmp_path / "project/dockyard.toml"
     texts = [path.read_text() for path in file.parent.rglob("*") if path.is_file()]
-    assert not re.search("booking|capacity", "".join(texts), re.IGNORECASE)
+    assert not re.search("booking|rooms|billing", "".join(texts), re.IGNORECASE)
     system = System.load(file)
     assert find_changes(system) == {}
     assert inspect_system(system, {}).contracts == read_snapshot(file.with_name(SNAPSHOT_FILE_NAME))
@@ -110,6 +91,20 @@ def test_an_empty_project_has_no_samples_and_gets_its_deployment_files_with_its_
 
     assert file.with_name("docker-compose.yml") in add_service(file, LOYALTY)
     assert file.read_text().endswith("\n\n[services.loyalty]\n")
+    assert not file.with_name("k8s").exists()
+
+
+@pytest.mark.parametrize("samples", [True, False])
+def test_a_new_service_gets_the_deployment_files_that_were_requested(tmp_path: Path, samples: bool) -> None:
+    create_project(tmp_path, Framework.parse(GIT_URL), samples=samples)
+    file = tmp_path / "dockyard.toml"
+    assert not file.with_name("k8s").exists()
+    apply_changes(find_changes_to_add(file, ["kubernetes"]))
+
+    assert tmp_path / "k8s/base/loyalty.yaml" in add_service(file, LOYALTY)
+
+    assert (tmp_path / "k8s/overlays/dev/kustomization.yaml").exists() and not (tmp_path / "k8s/chart").exists()
+    assert find_changes(System.load(file)) == {}
 
 
 def test_no_workflow_keeps_the_token_of_its_checkout(pristine: Path) -> None:
@@ -237,13 +232,3 @@ def test_vendor_refuses_a_system_that_was_not_generated(tmp_path: Path) -> None:
     with pytest.raises(GeneratorError, match="does not install the framework"):
         vendor_framework(tmp_path)
     assert snapshot(tmp_path) == {}
-
-
-async def test_two_phase_commit_must_be_switched_on_outside_development(
-    pristine: Path, make_database: DatabaseFactory
-) -> None:
-    url = await make_database("bookings", pristine / "services/bookings/migrations")
-    environ = os.environ | {"PYTHONPATH": os.pathsep.join([str(pristine / "services"), str(ROOT)])}
-    command = [sys.executable, "-c", REQUEST_TWO_PHASE, url]
-    printed = await asyncio.to_thread(subprocess.check_output, command, env=environ, text=True, cwd=ROOT)
-    assert printed.split() == ["invalid-request", "done"]
