@@ -81,7 +81,10 @@ class ClientRetryProfile:
 
 
 class OpenLoopLoadGenerator:
-    """A load generator that places orders at a fixed rate and reuses its connections between phases."""
+    """A load generator that places orders at a fixed rate and reuses its connections between phases.
+
+    Its orders are excluded from tracing, unless `traced` is set.
+    """
 
     def __init__(
         self,
@@ -89,11 +92,14 @@ class OpenLoopLoadGenerator:
         orders: Iterator[GeneratedOrder],
         clock: Clock,
         profile: ClientRetryProfile | None = None,
+        *,
+        traced: bool = False,
     ) -> None:
         self._address = address
         self._orders = orders
         self._clock = clock
         self._profile = profile or ClientRetryProfile()
+        self._traced = traced
         self._idle_connections: list[HttpConnection] = []
         self._connection_count = 0
 
@@ -126,7 +132,7 @@ class OpenLoopLoadGenerator:
             return RequestOutcome.FAILED
         connection = self._idle_connections.pop() if self._idle_connections else self._connect()
         timeout_seconds = self._profile.timeout_seconds
-        request = encode_order(connection.host, order, timeout_seconds)
+        request = encode_order(connection.host, order, timeout_seconds, traced=self._traced)
         try:
             response = await connection.send(request, timeout_seconds + RESPONSE_GRACE_SECONDS)
         except (UnavailableError, InDoubtError):

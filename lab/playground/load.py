@@ -2,12 +2,17 @@
 
 import asyncio
 from collections import Counter, deque
+from contextlib import closing
 
 from dockyard.runtime.clock import Clock
 from dockyard_cli import PlatformEndpoints
 from lab.load.open_loop import ClientRetryProfile, OpenLoopLoadGenerator, count_outcomes, raise_open_file_limit
+from lab.load.order_generator import SCENARIO_SHARES
 from lab.runner import Runner
 
+LOAD_JOB = "load"
+# The orders at this rate are traced, and a fifth of them meet a failure. Those at other rates only add load.
+SAMPLE_RATE = 2
 # The load stops this long after its last change, in case the user has left.
 RUN_SECONDS_MAX = 120
 HISTORY_SECONDS = 60
@@ -37,15 +42,15 @@ class AdjustableLoad:
         self.seconds.clear()
         runner = await asyncio.to_thread(Runner, platform)
         await runner.seed()
-        generator = OpenLoopLoadGenerator(runner.addresses["order"], runner.generate_orders(), clock, CLIENT_PROFILE)
-        try:
+        address, mixed_orders = runner.addresses["order"], runner.generate_orders(shares=SCENARIO_SHARES)
+        plain = OpenLoopLoadGenerator(address, runner.generate_orders(), clock, CLIENT_PROFILE)
+        sample = OpenLoopLoadGenerator(address, mixed_orders, clock, CLIENT_PROFILE, traced=True)
+        with closing(plain), closing(sample):
             async with asyncio.TaskGroup() as group:
                 while self._remaining_seconds:
                     self._remaining_seconds -= 1
-                    group.create_task(self._run_one_second(generator))
+                    group.create_task(self._run_one_second(sample if self.rate == SAMPLE_RATE else plain))
                     await clock.sleep(1)
-        finally:
-            generator.close()
 
     async def _run_one_second(self, generator: OpenLoopLoadGenerator) -> None:
         outcomes: Counter[str] = Counter()

@@ -20,12 +20,12 @@ from dockyard_cli import (
 from lab.card_statement import read_card_statement
 from lab.load.order_generator import build_address
 from lab.playground import scenarios
-from lab.playground.load import AdjustableLoad
+from lab.playground.load import LOAD_JOB, SAMPLE_RATE, AdjustableLoad
 from shop.cli.sample_data import PRODUCTS
 from shop.coordination_modes import CoordinationMode
 from shop.scopes import STAFF
 
-PATH, LOAD_JOB = "/playground", "load"
+PATH = "/playground"
 CARDS = {
     "tok_ok": "Succeeds",
     "tok_3ds": "Asks the customer to confirm (3-D Secure)",
@@ -44,7 +44,7 @@ MODES = {
     CoordinationMode.TWO_PHASE: "Two-phase commit",
     CoordinationMode.NAIVE: "Naive (no compensation)",
 }
-RATES = (0, 10, 50, 200, 1000)
+RATES = (0, SAMPLE_RATE, 10, 50, 200, 1000)
 
 router = APIRouter()
 router.include_router(scenarios.router)
@@ -142,7 +142,9 @@ async def allow_naive(page: ConsoleRequest) -> Response:
 
 @router.post("/load")
 async def change_load(
-    page: ConsoleRequest, rate: Annotated[int, Form(ge=0, le=max(RATES))], back: Annotated[str, Form()] = ""
+    page: ConsoleRequest,
+    rate: Annotated[int, Form(ge=0, le=max(RATES))] = SAMPLE_RATE,
+    back: Annotated[str, Form()] = "",
 ) -> Response:
     console, platform = page.console, page.console.development
     assert platform is not None, "the playground exists only in development"

@@ -8,6 +8,7 @@ from fastapi import APIRouter, Form, Response
 
 from dockyard import ConflictError, NotFoundError
 from dockyard_cli import ConsoleRequest
+from lab.playground.load import LOAD_JOB
 from lab.tour.audience import Audience
 from lab.tour.client import open_shop
 from lab.tour.registry import SCENARIOS, STOPS
@@ -60,6 +61,7 @@ async def start_scenario(page: ConsoleRequest, name: Annotated[str, Form()]) -> 
     playback = page.request.app.state.playback = Playback(name=name)
 
     async def play() -> None:
+        await console.jobs.stop(LOAD_JOB)  # Other orders would change what the scenario observes.
         async with open_shop(platform) as shop:
             playback.observations = await SCENARIOS[name].run(shop, playback)
 

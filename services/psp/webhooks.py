@@ -10,6 +10,7 @@ from contextlib import suppress
 
 import httpx
 import msgspec
+from opentelemetry.context import Context, attach, get_current
 from standardwebhooks import Webhook
 
 from dockyard import ServiceContext
@@ -31,7 +32,7 @@ class WebhookSender:
 
     def __init__(self, context: ServiceContext) -> None:
         self._clock = context.clock
-        self._new: asyncio.Queue[tuple[str, bytes, float]] = asyncio.Queue()
+        self._new: asyncio.Queue[tuple[str, bytes, float, Context]] = asyncio.Queue()
         self._undelivered = 0
         context.add_task(self.run)
 
@@ -45,7 +46,7 @@ class WebhookSender:
                 continue
             if self._undelivered < UNDELIVERED_MAX:
                 self._undelivered += 1
-                self._new.put_nowait((webhook_id, body, delay_seconds))
+                self._new.put_nowait((webhook_id, body, delay_seconds, get_current()))
             else:
                 log.warning("webhook dropped: too many are undelivered", extra={"webhook_id": webhook_id})
 
@@ -54,7 +55,8 @@ class WebhookSender:
             while True:
                 group.create_task(self._deliver(*await self._new.get()))
 
-    async def _deliver(self, webhook_id: str, body: bytes, delay_seconds: float) -> None:
+    async def _deliver(self, webhook_id: str, body: bytes, delay_seconds: float, cause: Context) -> None:
+        attach(cause)  # The webhook joins the trace of the customer's decision. The context ends with this task.
         try:
             await self._clock.sleep(delay_seconds)
             for pause_seconds in ATTEMPT_DELAYS_SECONDS:

@@ -98,6 +98,7 @@ class TestScenarios:
     def test_a_scenario_runs_from_its_button(self, page: Page, name: str) -> None:
         follow(page, "Playground")
         click(page, STOPS[name].title)
+        expect(page.locator("#scenarios .graph")).to_be_in_viewport()
         if name == "repair":
             expect(page.get_by_role("link", name="Repair it yourself")).to_be_visible()
             page.screenshot(path=SCREENSHOTS / "scenario-repair-waiting.png", caret="initial")
@@ -108,6 +109,36 @@ class TestScenarios:
         expect(page.locator("#checks .badge.bad")).to_have_count(0)
         expect(page.get_by_text("All services are healthy")).to_be_visible()
         check_look(page, f"scenario-{name}")
+
+
+class TestFirstVisit:
+    def test_one_button_starts_traced_traffic_with_failures(self, page: Page) -> None:
+        check_look(page, "overview-idle")
+        click(page, "Start sample traffic")
+        follow(page, "Watch them.")
+        page.get_by_role("link", name="Compensated").click()
+        page.locator("#list tbody tr", has_text=re.compile("card-declined|zone-not-served")).first.get_by_role(
+            "link"
+        ).click()
+        follow(page, "Trace")
+        expect(page.locator(".trace")).to_contain_text("compensate deduct-stock")
+
+        follow(page, "Overview")
+        click(page, "Stop the traffic")
+        expect(page.get_by_role("button", name="Start sample traffic")).to_be_enabled()
+
+    def test_a_3d_secure_trace_shows_the_wait_and_what_ended_it(self, page: Page) -> None:
+        place_order(page, card="tok_3ds")
+        link = page.get_by_role("link", name="Open the confirmation page").get_attribute("href")
+        httpx.post(f"{link}/confirm")
+        follow(page, "Timeline and trace")
+        follow(page, "Trace")
+
+        page.locator("summary", has_text="(link to order wait for charge)").click()
+        follow(page, "order wait for charge")
+
+        expect(page.locator(":target > summary")).to_contain_text("wait for charge")
+        check_look(page, "transaction-wait")
 
 
 class TestShop:
@@ -132,11 +163,10 @@ class TestShop:
         place_order(page, card="tok_declined")
         expect(status(page, "orchestrated")).to_have_text("compensated")
         follow(page, "Transactions")
-        page.get_by_label("State").select_option("compensated")
-        click(page, "Filter")
+        follow(page, "Compensated 1")
         expect(page).to_have_url(re.compile("state=compensated"))
         expect(page.locator("#list tbody tr")).to_contain_text(["card-declined"])
-        page.locator("#list a").click()
+        page.locator("#list tbody a").click()
 
         expect(page.locator("#steps .notice")).to_contain_text(
             "Compensated after a failure at charge, in payment. card-declined"
@@ -211,6 +241,9 @@ class TestShop:
         expect(page.locator(".timeline")).to_contain_text("charge failed")
         follow(page, "Logs")
         check_look(page, "transaction-logs")
+        page.locator(".log li", has_text="saga ended").get_by_role("link").click()
+        expect(page.locator(".trace")).to_contain_text("saga checkout")
+        check_look(page, "trace")
 
     def test_a_fault_right_after_an_order_keeps_the_order_on_screen(self, page: Page) -> None:
         follow(page, "Playground")
@@ -237,6 +270,11 @@ class TestShop:
 
         expect(page.locator("#heading .badge")).to_have_text("compensated")
         expect(page.locator("#steps .notice")).to_contain_text("Compensated after a failure. compensated-by-operator")
+        page.goto("/logs/order")
+        check_look(page, "logs")
+        follow(page, "Warning")
+        expect(page.locator(".log .warn").first).to_be_visible()
+        expect(page.locator(".log")).not_to_contain_text("INFO")
 
     def test_an_operator_skips_a_dead_letter(self, page: Page, shop: LocalPlatform) -> None:
         with ThreadPoolExecutor() as thread:
@@ -262,6 +300,8 @@ class TestShop:
 
         expect(page.get_by_text("payment has opened its circuit breaker for psp")).to_be_visible()
         expect(page.locator(".edge.open")).not_to_have_count(0)
+        expect(page.locator(".edge-label.open").first).to_have_text("breaker open")
+        expect(page.locator("#node-order .backlog")).to_have_text(re.compile("backlog: [1-9]"))
         expect(page.locator("#outcomes")).to_contain_text(re.compile(r"[1-9]\d* shed"))
         check_look(page, "playground-load")
         follow(page, "Overview")
@@ -387,7 +427,8 @@ def test_the_same_console_shows_the_travel_example(browser: Browser) -> None:
 
         with signed_in(browser, platform) as page:
             expect(page.locator(".node .name")).to_have_text(["trips", "hotels", "flights"])
-            expect(page.get_by_role("link", name="Playground")).to_have_count(0)
+            expect(page.locator("header nav a")).to_have_text(["Overview", "Transactions", "Repair", "Audit"])
+            expect(page.locator("#invitation")).to_have_count(0)
             follow(page, "Transactions")
             follow(page, trip_id)
             expect(page.locator("#steps .notice")).to_contain_text("Compensated after a failure at book, in trips")

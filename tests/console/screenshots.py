@@ -9,6 +9,7 @@ from playwright.sync_api import FloatRect, Page, expect
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import temporary_platform
+from lab.tour.registry import STOPS
 from shop.cli.seed import load_sample_data
 from tests.console.browser import CHROMIUM, DESKTOP_WIDTH, launch, place_order, signed_in
 from tests.shop_system import ROOT
@@ -30,6 +31,20 @@ def save_tiles(page: Page, name: str) -> None:
     assert box is not None
     clip = FloatRect(x=box["x"] - 16, y=box["y"] + 2, width=box["width"] + 32, height=box["height"] + 14)
     page.screenshot(path=IMAGES / f"{name}.png", clip=clip, full_page=True, caret="initial")
+
+
+def save_scenario(page: Page, name: str) -> None:
+    """Save the circuit breaker's scenario while the graph shows the outage, which can fall between two measurements."""
+    outage = page.locator(".graph:has(.edge.open) #node-order .backlog:not(.muted)")
+    button = page.get_by_role("button", name=STOPS["circuit-breaker"].title)
+    for _ in range(5):
+        button.click()
+        expect(button).to_be_disabled()
+        expect(outage.or_(button.and_(page.locator(":enabled"))).first).to_be_visible()
+        if button.is_disabled():
+            page.locator("#scenarios").screenshot(path=IMAGES / f"{name}.png", caret="initial")
+            return
+    raise TimeoutError("the graph never showed an open breaker and a backlog during the scenario")
 
 
 def take_screenshots(page: Page) -> None:
@@ -55,6 +70,10 @@ def take_screenshots(page: Page) -> None:
     expect(page.locator("#node-order.busy")).to_be_visible()
     save(page, "console-overview", 820)
     page.get_by_role("button", name="Resume payment").click()
+    expect(page.get_by_text("All services are healthy")).to_be_visible()
+
+    page.get_by_role("link", name="Playground", exact=True).click()
+    save_scenario(page, "console-scenario")
 
 
 def main() -> None:

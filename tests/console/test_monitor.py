@@ -106,3 +106,13 @@ async def test_waiting_sagas_are_counted_and_are_a_problem_only_if_overdue() -> 
     services = (await system.scrape()).values()
 
     assert [(item.tone, item.waiting_sagas) for item in services] == [("good", 100_000), ("busy", 100_000), ("good", 0)]
+
+
+async def test_the_backlog_counts_each_running_item_once_and_no_waiting_saga() -> None:
+    system = FakeSystem()
+    items = {"sagas": 60, "stalled sagas trip": 10, "waiting sagas": 1000, "external calls": 2}
+    system.metrics["trips"] = "".join(
+        f'dockyard_backlog_items{{component="{name}"}} {count}\n' for name, count in items.items()
+    )
+
+    assert [service.backlog for service in (await system.scrape()).values()] == [62, 0, 0]

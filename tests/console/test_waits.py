@@ -9,9 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 import pytest_asyncio
 
 from dockyard import SagaRun, Service, ServiceSettings, Transaction
+from dockyard.saga.admin import service as admin_service
+from dockyard_cli.console import app
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
@@ -29,10 +32,12 @@ from tests.integration.coordinator.loans import (
 from tests.integration.edge.servers import serve_http
 from tests.shop_system import SHOP
 from tests.tokens import ISSUER
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 __all__ = ["hotels", "settings"]
 
 SAGA, APPROVAL = declare_approval()
+STATE_COUNT = re.compile(r'>(\w+) <span class="badge[^"]*">([\d+]+)</span></a>')
 
 
 @pytest_asyncio.fixture
@@ -105,6 +110,47 @@ async def test_timers_are_listed_and_filtered(browser: httpx.AsyncClient) -> Non
 
     assert "loan_7" in page and "in 30 d</time>" in page
     assert "No timers" in await read(browser, "/timers?command=expire")
+
+
+async def test_the_list_counts_every_unfinished_saga_but_only_the_latest_ended_ones(
+    loans: Loans, browser: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def read_counts() -> dict[str, str]:
+        page = await read(browser, "/transactions")
+        return {state: count for state, count in STATE_COUNT.findall(page) if count != "0"}
+
+    _, aborted, *approved = [await loans.start_waiting() for _ in range(4)]
+    await loans.abort(aborted)
+    for loan_id in approved:
+        await loans.signal(loan_id, APPROVAL)
+    for loan_id in (aborted, *approved):
+        await loans.wait(loan_id)
+    unfinished = {"Unfinished": "1", "Waiting": "1"}
+
+    assert await read_counts() == {"All": "4", **unfinished, "Completed": "2", "Compensated": "1"}
+    monkeypatch.setattr(admin_service, "COUNTED_ROWS_MAX", 2)
+    assert await read_counts() == {"All": "3+", **unfinished, "Completed": "2+", "Compensated": "0+"}
+
+
+async def test_a_tab_is_hidden_until_the_system_can_fill_it(
+    settings: ServiceSettings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(app, "TIMER_CHECK_INTERVAL_SECONDS", 0)
+    monkeypatch.setattr(app, "TIMER_CHECK_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
+    loans = Loans(SAGA)
+
+    @loans.service.command()
+    async def remind(tx: Transaction, application: Application) -> None: ...
+
+    async with loans.running(settings), open_browser(loans.service, tmp_path) as browser:
+        path = f"/transactions/{await loans.start_waiting()}?tab=logs"
+        before = await read(browser, path)
+        async with loans.service.transaction() as tx:
+            tx.schedule(remind, Application(), after=timedelta(days=30), key="loan_7")
+        after = await read(browser, path)
+
+    assert re.findall(r"tab=(\w+)#details", before) == ["timeline"] and "Search your logs for" in before
+    assert ">Timers</a>" not in before and ">Timers</a>" in after
 
 
 async def test_a_saga_past_its_pivot_cannot_be_compensated(settings: ServiceSettings, tmp_path: Path) -> None:

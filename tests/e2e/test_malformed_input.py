@@ -131,6 +131,8 @@ def test_the_console_refuses_malformed_input(shop: PlatformClient) -> None:
     requests = [
         *(RawRequest("GET", path, query=dict.fromkeys(names.split(), b"")) for path, names in pages.items()),
         *(RawRequest("GET", path + "/{id}", {"id": order_id}) for path in ("", "/static", "/logs", "/transactions")),
+        RawRequest("GET", "/traces/{id}", {"id": b"a" * 32}),
+        RawRequest("GET", "/logs/order", query={"level": b"error"}),
         RawRequest("GET", "/transactions", query={"service": b"order", "after": b""}),
         *(
             RawRequest("POST", path, headers={"Sec-Fetch-Site": "same-origin"}, form=form)

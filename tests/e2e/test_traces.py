@@ -171,6 +171,32 @@ def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
     wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"])
 
 
+def test_a_3d_secure_wait_is_a_span_to_which_the_confirmation_and_its_webhook_link(
+    shop: PlatformClient, collector: LocalTraceCollector
+) -> None:
+    trace_id, confirmation_trace_id = secrets.token_hex(16), secrets.token_hex(16)
+    traceparent = f"00-{trace_id}-{CALLER_SPAN_ID}-01"
+    placed = shop.post("order", "/v1/orders", shop.body(card="tok_3ds"), prefer="wait=30", traceparent=traceparent)
+    wait_for_trace(collector, trace_id, ["order: saga checkout"])
+
+    def find_url() -> str:
+        confirmation = shop.get("order", f"/v1/orders/{placed.json()['order_id']}").json()["payment_confirmation"]
+        assert confirmation, "the read model is behind"
+        return str(confirmation["url"])
+
+    url = eventually(find_url)
+    shop.client.post(f"{url}/confirm", headers={"traceparent": f"00-{confirmation_trace_id}-{CALLER_SPAN_ID}-01"})
+
+    refresh = "order: saga checkout > order: charge > payment: charge > payment: refresh charge"
+    order = {label(span): span for span in wait_for_trace(collector, trace_id, ["order: wait for charge", refresh])}
+    root = "psp: POST /3ds/{token}/{decision}"
+    confirmation = wait_for_trace(collector, confirmation_trace_id, ["payment: POST /v1/webhooks/psp"], root)
+    wait = order["order: wait for charge"]
+    (webhook,) = [span for span in confirmation if span.links.get(wait.span_id) == trace_id]
+    assert order["payment: refresh charge"].links == {webhook.span_id: confirmation_trace_id}
+    assert wait.start_ns < min(span.start_ns for span in confirmation) < wait.end_ns
+
+
 def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(
     shop: PlatformClient, collector: LocalTraceCollector
 ) -> None:

@@ -28,7 +28,7 @@ WITHDRAW = text("UPDATE dockyard.sagas SET decision = '' WHERE saga_id = ANY(:sa
 )
 LOCK = text(
     """
-    SELECT saga, version, steps_hash, status, outcome, decision, abort_code, input::text, queued_as
+    SELECT saga, version, steps_hash, status, outcome, decision, abort_code, input::text, queued_as, traceparent
       FROM dockyard.sagas WHERE saga_id = :saga_id FOR UPDATE
     """
 )

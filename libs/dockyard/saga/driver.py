@@ -174,7 +174,7 @@ class SagaDriver:
         self._restore()
         for record in self._records:
             self._pause(record.entry, (self._context.clock.now() - record.at).total_seconds())
-        with self._trace.turn_span(self._token, self._stored.records, is_waiting=self._state.is_waiting):
+        with self._trace.turn_span(self._token, self._plan, self._stored.records, is_waiting=self._state.is_waiting):
             self._claim()
             try:
                 await self._drive()

@@ -55,7 +55,7 @@ from dockyard.saga.undo import StepFinder
 from dockyard.saga.versions import DeclaredSagas
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import current_traceparent
+from dockyard.telemetry.tracing import current_traceparent, link_to_wait
 from dockyard.transaction import Transaction
 from dockyard.validation import TRANSACTION_ID
 
@@ -378,6 +378,7 @@ class CoordinatorRuntime:
         decode = saga.plan.step(step).result_codec.from_json if saga else msgspec.to_builtins
         outcome = await waits.store_signal(tx.connection, saga_id, step, signal, decode, is_aborted=is_aborted)
         if outcome is waits.SignalOutcome.ACCEPTED:
+            link_to_wait("signal", saga_id, step, row.traceparent)
             await self.wake(tx, [saga_id])
         return outcome
 

@@ -6,7 +6,8 @@ marked as failed only when the saga stops retrying the step.
 A span is exported when it ends, so a process that is killed loses the saga's span, and the finished steps would have no
 parent. Therefore a turn exports the saga's span only if the saga ends, waits or is parked. Otherwise the process that
 takes over exports it, with the same id, as `saga <name> (interrupted)`. After a wait, the trace continues with the
-span `saga <name> (after a wait)`. See docs/observability.md.
+span `saga <name> (after a wait)`. No process runs a waiting saga, so the turn that gets the step's result also exports
+the span `wait for <step>`, with its start time from the log. See docs/observability.md.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,8 +20,9 @@ from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 from dockyard.core.execution_mode import UNDO_WORDS, ExecutionMode
 from dockyard.execution.barrier import Operation
 from dockyard.saga import log_entries
-from dockyard.saga.definition import Step
+from dockyard.saga.definition import RemoteActivity, SagaPlan, Step
 from dockyard.saga.log import PARKED, WAITING, LogRecord, SagaInstance
+from dockyard.saga.run import transaction_id_of
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import (
     add_error_event,
@@ -30,6 +32,7 @@ from dockyard.telemetry.tracing import (
     start_child_span,
     use_context,
     use_span,
+    wait_span_key,
 )
 
 
@@ -44,16 +47,20 @@ class SagaSpanRecorder:
         self._mode = mode
         self._saga_span: Span = INVALID_SPAN
         self._step_spans: dict[str, Span] = {}
+        self._wait_spans: dict[str, Span] = {}
         self._has_stopped = False
 
     @contextmanager
-    def turn_span(self, owner_token: int, records: Sequence[LogRecord], *, is_waiting: bool = False) -> Iterator[None]:
+    def turn_span(
+        self, owner_token: int, plan: SagaPlan, records: Sequence[LogRecord], *, is_waiting: bool = False
+    ) -> Iterator[None]:
         """Start the span of a turn, and make it current for the `with` block.
 
         After a takeover, this first exports the span of the interrupted turn.
 
         Args:
             owner_token: The fencing token of this process.
+            plan: The saga's steps, with the items that its log has decided.
             records: The saga's log so far. It is empty for a new saga.
             is_waiting: True if the turn continues a suspended saga.
         """
@@ -66,6 +73,8 @@ class SagaSpanRecorder:
                 self._start_span(
                     f"{name} (interrupted)", instance.owner_token, records, since or instance.started_at
                 ).end()
+            for step, started_at in _find_waits(records).items():
+                self._wait_spans[step] = self._start_wait_span(plan.step(step), started_at)
             if is_waiting:
                 self._saga_span = self._start_span(f"{name} (after a wait)", owner_token, records)
             elif records:
@@ -91,6 +100,17 @@ class SagaSpanRecorder:
             attributes[names.SAGA_BUSINESS_KEY] = self._instance.business_key
         with span_id_from(f"{self._instance.saga_id} {owner_token} {stops}"):
             return start_child_span(name, attributes=attributes, start_time=start_time)
+
+    def _start_wait_span(self, step: Step, started_at: datetime) -> Span:
+        """Start the span of a wait, with an id that the sender of a signal or the participant can compute."""
+        saga_id = self._instance.saga_id
+        if isinstance(step.do, RemoteActivity):
+            key = wait_span_key(transaction_id_of(saga_id), step.do.key)
+        else:
+            key = wait_span_key(saga_id, step.name)
+        attributes = {names.SAGA_ID: saga_id, names.SAGA_STEP: step.name}
+        with span_id_from(key):
+            return start_child_span(f"wait for {step.declared_name}", attributes=attributes, start_time=started_at)
 
     @contextmanager
     def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
@@ -119,6 +139,7 @@ class SagaSpanRecorder:
         match entry:
             case log_entries.StepDone() | log_entries.UndoDone() | log_entries.StepRejected():
                 self._step_spans.pop(entry.step, INVALID_SPAN).end()
+                self._wait_spans.pop(entry.step, INVALID_SPAN).end()
             case log_entries.ItemsDecided() if len(entry.keys) != 1:  # The search of an `undo` step with items.
                 self._step_spans.pop(entry.step, INVALID_SPAN).end()
             case log_entries.StepPending():
@@ -137,6 +158,8 @@ class SagaSpanRecorder:
                 mark_failed(self._step_spans.get(entry.step, INVALID_SPAN), entry.code, entry.message)
                 mark_failed(self._saga_span, entry.code, entry.message)
                 self._end_step_spans()
+                while self._wait_spans:
+                    self._wait_spans.popitem()[1].end()
             case log_entries.Parked():
                 self._has_stopped = True
                 self._saga_span.set_attribute(names.SAGA_OUTCOME, PARKED)
@@ -149,3 +172,17 @@ class SagaSpanRecorder:
     def _end_step_spans(self) -> None:
         while self._step_spans:
             self._step_spans.popitem()[1].end()
+
+
+def _find_waits(records: Sequence[LogRecord]) -> dict[str, datetime]:
+    """Return the steps that are pending at the end of a log, each with the time of its first pending answer."""
+    waits: dict[str, datetime] = {}
+    for record in records:
+        match record.entry:
+            case log_entries.StepPending():
+                waits.setdefault(record.entry.step, record.at)
+            case log_entries.StepDone() | log_entries.StepRejected() | log_entries.Skipped():
+                waits.pop(record.entry.step, None)
+            case log_entries.UndoDecided():
+                waits.clear()
+    return waits

@@ -3,6 +3,7 @@
 Application code can use `opentelemetry.trace` directly. This module adds what no instrumentation package does:
 
 - saving a trace context in a database row or a command, and restoring it in another process;
+- linking a request to the wait that it ends, in another trace;
 - running a batch of commands that belong to different traces;
 - keeping background work out of the trace store;
 - recording Dockyard's errors, so that only final failures mark a span as failed.
@@ -74,7 +75,36 @@ def span_id_from(key: str) -> Iterator[None]:
 def derived_span_id() -> int | None:
     """Return the tracing span id hashed from the key of the enclosing `span_id_from` block, or None outside one."""
     key = _span_id_key.get()
-    return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else None
+    return _hash_span_id(key) if key else None
+
+
+def _hash_span_id(key: str) -> int:
+    return int.from_bytes(blake2b(key.encode(), digest_size=8).digest())
+
+
+def wait_span_key(owner_id: str, step: str) -> str:
+    """Return the key for `span_id_from` of a saga's wait.
+
+    The arguments are what the code that ends the wait knows: the saga's id and the step's name for a signal, and the
+    transaction's id and the command's step for a pending action.
+    """
+    return f"wait {owner_id} {step}"
+
+
+def link_to_wait(verb: str, owner_id: str, step: str, traceparent: str) -> None:
+    """Link the current span, such as that of a webhook, to the span of the wait that it ends. See `wait_span_key`.
+
+    A link has one direction, so the waiting saga's trace gets the short span `<verb> <step>` under `traceparent`, with
+    a link back.
+    """
+    cause = trace.get_current_span()
+    marker = start_child_span(f"{verb} {step}", restore_context(traceparent))
+    if (ids := marker.get_span_context()).trace_flags.sampled and cause.is_recording():
+        wait_id = _hash_span_id(wait_span_key(owner_id, step))
+        cause.add_link(SpanContext(ids.trace_id, wait_id, is_remote=True, trace_flags=ids.trace_flags))
+        cause.set_attribute(names.TRANSACTION_ID, owner_id.partition("/")[0])
+        marker.add_link(cause.get_span_context())
+    marker.end()
 
 
 def format_traceparent(span: Span) -> str:

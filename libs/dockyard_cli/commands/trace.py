@@ -24,7 +24,7 @@ from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_h
 from dockyard_cli.tables import PlainTextLine
 from dockyard_cli.timelines import render_wait
 from dockyard_cli.traces.store import SpanStore
-from dockyard_cli.traces.trace_tree import TraceTree, find_traces, load_trace
+from dockyard_cli.traces.trace_tree import TraceTree, find_traces, load_trace, name_spans
 from dockyard_cli.traces.waterfall import NS_PER_MS, WaterfallChart
 
 # Services export a span within half a second of its end, so a trace with no new span for this long is complete.
@@ -171,7 +171,7 @@ def _render(traces: list[TraceTree]) -> RenderableType:
         title = f"trace {item.trace_id}: {spans} across {services} in {duration_ms:,.0f} ms"
         parts += [
             PlainTextLine(f"{title}; started {format_timestamp(_format_start(item))} UTC", "bold"),
-            WaterfallChart(item),
+            WaterfallChart(item, name_spans(traces)),
             "",
         ]
     return Group(*parts[:-1])

@@ -4,18 +4,20 @@ import asyncio
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import httpx
 
 from dockyard.errors import InDoubtError, InvalidRequestError, NotFoundError, UnavailableError
-from dockyard_cli.admin_api import transaction_path
+from dockyard_cli.admin_api import TRANSACTIONS_PATH, transaction_path
 from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, ApiResponseError, parse_api_error
 from dockyard_cli.console.replicas import PENDING, Replica, ReplicaFinder
 from dockyard_cli.credentials import bearer_headers
 
 QUERY_TIMEOUT_SECONDS = 5.0
 ACTION_TIMEOUT_SECONDS = 30.0
+OTHER_SAGAS_MAX = 25
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +80,9 @@ class AdminClient:
         return Responses(dict(sorted(responses.bodies.items())), dict(sorted(responses.errors.items())))
 
     async def get_transaction(self, transaction_id: str, service: str = "") -> dict[str, Any]:
-        """Return `service`, `transaction`, `actions` and `timeline`. Without `service`, all services are asked.
+        """Return `service`, `transaction`, `actions`, `timeline` and, as `others`, the transaction's other sagas.
+
+        Without `service`, all services are asked.
 
         Raises:
             NotFoundError: If no coordinator knows the transaction.
@@ -92,7 +96,16 @@ class AdminClient:
         # An id such as `actions` selects another route.
         if "transaction" not in detail:
             raise NotFoundError(f"no coordinator knows the transaction {transaction_id}")
-        return {**detail, "service": service, "timeline": await self.get(service, f"{path}/timeline")}
+        timeline, others = await self.get(service, f"{path}/timeline"), await self._list_others(service, transaction_id)
+        return {**detail, "service": service, "timeline": timeline, "others": others}
+
+    async def _list_others(self, service: str, saga_id: str) -> list[dict[str, Any]]:
+        """Return the other sagas of a saga's transaction: the parked ones, and then the first of the rest."""
+        transaction_id = saga_id.partition("/")[0]
+        query = partial(self.get, service, TRANSACTIONS_PATH, id_prefix=transaction_id, page_size=OTHER_SAGAS_MAX)
+        pages = await asyncio.gather(query(state="parked"), query(state="all"))
+        found = {item["transaction_id"]: item for body in pages for item in body["transactions"]}
+        return [item for key, item in found.items() if key != saga_id and key.partition("/")[0] == transaction_id]
 
     async def _send(self, service: str, method: str, path: str, **request: Any) -> dict[str, Any]:
         for replica in await self._ready_replicas(service):

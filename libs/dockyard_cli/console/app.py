@@ -3,6 +3,8 @@
 The protection is a content security policy, and a defence against forged requests (CSRF).
 """
 
+import asyncio
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
@@ -26,6 +28,7 @@ MEDIA_TYPES = {"console.css": "text/css", "console.js": "text/javascript", "logo
 # A form with 200 selected transactions, each with an id of the maximum length.
 BODY_BYTES_MAX = 256 * 1024
 TIMERS_MAX = 50
+TIMER_CHECK_INTERVAL_SECONDS, TIMER_CHECK_TIMEOUT_SECONDS = 10.0, 0.5
 
 open_routes = APIRouter()
 overview_routes = APIRouter()
@@ -68,6 +71,16 @@ async def list_timers(page: ConsoleRequest, command: str = "") -> Response:
     )
 
 
+async def _look_for_timers(page: ConsoleRequest) -> None:
+    """Find out whether the system uses timers. No declaration says so, because a handler can schedule any command."""
+    console, now = page.console, page.console.clock.monotonic()
+    if not console.has_timers and now - console.timers_checked_at >= TIMER_CHECK_INTERVAL_SECONDS:
+        console.timers_checked_at = now
+        with suppress(TimeoutError, DockyardError):
+            async with asyncio.timeout(TIMER_CHECK_TIMEOUT_SECONDS):
+                console.has_timers = bool((await page.admin.get_all("/v1/timers", page_size=1)).items("timers"))
+
+
 def create_app(console: Console) -> FastAPI:
     """Create the application. A route that needs a local instance or a development key does not exist without it."""
     # If OpenTelemetry were set up in this process, FastAPI would export the codes in the sign-in URLs.
@@ -82,7 +95,7 @@ def create_app(console: Console) -> FastAPI:
     pages += [("", experiments.audit_router)] if console.development else []
     pages += [("/playground", console.playground.router)] if console.playground else []
     for prefix, router in pages:
-        app.include_router(router, prefix=prefix, dependencies=[Depends(require_session)])
+        app.include_router(router, prefix=prefix, dependencies=[Depends(require_session), Depends(_look_for_timers)])
     for error_class in (DockyardError, HTTPException, RequestValidationError):
         app.add_exception_handler(error_class, _show_error)
     app.add_middleware(BrowserSecurityMiddleware)

@@ -9,6 +9,7 @@ import jinja2
 
 from dockyard.core.execution_mode import UNDO_WORDS
 from dockyard_cli.options_and_output import format_duration
+from dockyard_cli.traces.trace_tree import name_spans
 
 TEMPLATES = Path(__file__).with_name("templates")
 
@@ -25,6 +26,7 @@ def create_environment(*directories: Path) -> jinja2.Environment:
     )
     environment.filters |= {
         "duration": format_duration,
+        "name_spans": name_spans,
         "rate": format_rate,
         "round_up": round_up,
         "seconds_until": seconds_until,

@@ -38,6 +38,10 @@ class Edge:
         return self.callee.service.name in self.caller.service.open_breakers
 
     @property
+    def has_breaker(self) -> bool:
+        return any(self.callee.service.name in replica.open_breakers for replica in self.caller.service.replicas)
+
+    @property
     def is_active(self) -> bool:
         return all(node.service.rates and node.service.rates.requests for node in (self.caller, self.callee))
 

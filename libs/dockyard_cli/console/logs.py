@@ -1,30 +1,75 @@
-"""The page with a service's latest log lines. It exists only on a local instance."""
+"""The pages with a service's latest log lines, and with the trace of one. They exist only on a local instance."""
 
 import asyncio
+import re
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Annotated, Literal, get_args
 
-from fastapi import APIRouter, Response
+from fastapi import APIRouter, Path, Response
 
 from dockyard.errors import NotFoundError
 from dockyard_cli.console.state import ConsoleRequest
 from dockyard_cli.local.logfiles import format_log_line, merge_by_time, tail
+from dockyard_cli.traces.trace_tree import load_trace
 
 LOG_LINES_MAX = 200
+# Of each process. The filter by level looks no further back.
+SEARCHED_LINES_MAX = 5000
+Level = Literal["debug", "info", "warning", "error"]
+LEVELS = get_args(Level)
+LEVEL_FIELD = re.compile(r'"level": ?"(\w+)"')
+TRACE_ID_FIELD = re.compile(r'"trace_id": ?"([0-9a-f]{32})"')
 
-router = APIRouter(prefix="/logs")
+router = APIRouter()
 
 
-@router.get("/{service}")
-async def show_logs(page: ConsoleRequest, service: str) -> Response:
+@dataclass(frozen=True, slots=True)
+class LogLine:
+    """A formatted log line. `trace_id` is empty if the line belongs to no trace."""
+
+    process: str
+    text: str
+    level: str
+    trace_id: str
+
+
+@router.get("/logs/{service}")
+async def show_logs(page: ConsoleRequest, service: str, level: Level = "debug") -> Response:
     local = page.console.local
     assert local is not None, "this route exists only on a local instance"
     if service not in page.console.replicas.services:
         raise NotFoundError(f"there is no service named {service[:40]!r}")
     paths = {name: local.home.log(name) for name, spec in local.processes.items() if spec.name == service}
-    logs = {name: await asyncio.to_thread(tail, path, LOG_LINES_MAX) for name, path in paths.items() if path.exists()}
-    return page.render("logs.html", service=service, lines=format_logs(logs)[::-1])
+    logs = {
+        name: await asyncio.to_thread(tail, path, SEARCHED_LINES_MAX) for name, path in paths.items() if path.exists()
+    }
+    lines = await asyncio.to_thread(format_logs, logs, level)
+    return page.render("logs.html", service=service, lines=lines[::-1], level=level, levels=LEVELS)
 
 
-def format_logs(logs: Mapping[str, Iterable[str]]) -> list[tuple[str, str]]:
-    """Merge the logs of some processes, and return the process name and the text of the last lines."""
-    return [(name, format_log_line(line, as_json=False)) for name, line in merge_by_time(logs)[-LOG_LINES_MAX:]]
+@router.get("/traces/{trace_id}")
+async def show_trace(page: ConsoleRequest, trace_id: Annotated[str, Path(pattern="^[0-9a-f]{32}$")]) -> Response:
+    store = page.console.span_store
+    trace = await asyncio.to_thread(load_trace, store, trace_id) if store else None
+    return page.render("trace.html", trace_id=trace_id, traces=[trace] if trace and trace.rows else [])
+
+
+def format_logs(logs: Mapping[str, Iterable[str]], level_min: Level = "debug") -> list[LogLine]:
+    """Merge the logs of some processes, and return the last lines that have at least a level."""
+    shown = LEVELS[LEVELS.index(level_min) :]
+    lines = [(name, line) for name, line in merge_by_time(logs) if _find_level(line) in shown]
+    return [
+        LogLine(name, format_log_line(line, as_json=False), _find_level(line), _find_field(TRACE_ID_FIELD, line))
+        for name, line in lines[-LOG_LINES_MAX:]
+    ]
+
+
+def _find_level(line: str) -> str:
+    """Return a line's level. Any other line, such as a critical one or the output of a crash, counts as an error."""
+    level = _find_field(LEVEL_FIELD, line).lower()
+    return level if level in LEVELS else "error"
+
+
+def _find_field(pattern: re.Pattern[str], line: str) -> str:
+    return match[1] if (match := pattern.search(line)) else ""

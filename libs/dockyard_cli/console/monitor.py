@@ -56,6 +56,8 @@ _NOT_TRAFFIC = re.compile(
 )
 # A publisher reports the lag of each consumer group as the component `consumer <service>-<topic>`.
 _CONSUMER = "consumer "
+# Stalled sagas are also counted as `sagas`.
+_NOT_BACKLOG = ("waiting sagas", "stalled sagas")
 
 
 class Traffic(NamedTuple):
@@ -83,7 +85,7 @@ class ReplicaHealth:
     publishes: Collection[str] = ()
     consumes: Collection[str] = ()
     parked: Mapping[str, float] = field(default_factory=dict)
-    waiting_sagas: int = 0
+    backlog: Mapping[str, float] = field(default_factory=dict)
     # The slots in use and the concurrency limit, by component.
     admission: Mapping[str, tuple[float, float]] = field(default_factory=dict)
 
@@ -148,7 +150,13 @@ class ServiceHealth:
     @property
     def waiting_sagas(self) -> int:
         """The number of its sagas that wait for a signal, a time or a pending action. This is not a problem."""
-        return max((replica.waiting_sagas for replica in self.replicas), default=0)
+        return int(_highest(replica.backlog for replica in self.replicas).get("waiting sagas", 0))
+
+    @property
+    def backlog(self) -> int:
+        """The number of its running sagas and choreographies, holds and due jobs. Waiting sagas are not included."""
+        items = _highest(replica.backlog for replica in self.replicas)
+        return int(sum(count for name, count in items.items() if not name.startswith(_NOT_BACKLOG)))
 
     @property
     def tone(self) -> str:
@@ -279,7 +287,7 @@ def _to_health(name: str, phase: str, rates: Traffic | None, samples: Sequence[S
         consumer_lag_seconds=consumer_lags,
         publishes=[*gauge(_PUBLISHED, "topic")],
         consumes=[*gauge(_CONSUMED, "topic")],
-        waiting_sagas=int(gauge(names.METRIC_BACKLOG_ITEMS).get("waiting sagas", 0)),
+        backlog=gauge(names.METRIC_BACKLOG_ITEMS),
         parked=gauge(names.METRIC_PARKED_ITEMS),
         admission={component: (in_flight.get(component, 0.0), limit) for component, limit in limits.items()},
     )

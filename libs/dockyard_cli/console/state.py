@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import os
 import sys
 from collections.abc import Mapping
@@ -27,8 +28,10 @@ from dockyard_cli.console.monitor import Monitor
 from dockyard_cli.console.replicas import ReplicaFinder
 from dockyard_cli.console.settings import ConsoleSettings
 from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.process_specs import traces_endpoint
 from dockyard_cli.remote_deployment import PlatformEndpoints
 from dockyard_cli.system import FILE_ENV, FILE_NAME, System
+from dockyard_cli.traces.store import SpanStore
 
 COMMAND_TIMEOUT_SECONDS = 600.0
 
@@ -39,7 +42,8 @@ class Playground:
 
     Attributes:
         router: The page's routes, relative to `/playground`. They take a `ConsoleRequest` parameter.
-        templates: A directory of Jinja templates. They can extend `page.html` and use the console's macros.
+        templates: A directory of Jinja templates. They can extend `page.html` and use the console's macros. The
+            overview shows `invitation.html` beside its heading, if there is such a template.
     """
 
     router: APIRouter
@@ -56,6 +60,8 @@ class Console:
         development: The platform, if it accepts development tokens. The playground and the audit need it.
         faults: The fault that is being injected into each process.
         audit: The output of the last audit, or None.
+        has_timers: True once a service has had a timer. Until then, the navigation omits that page.
+        timers_checked_at: The monotonic time at which the services were last asked for one.
     """
 
     system: System
@@ -74,6 +80,8 @@ class Console:
     clock: Clock
     faults: dict[str, str]
     audit: Mapping[str, Any] | None = None
+    has_timers: bool = False
+    timers_checked_at: float = -math.inf
 
     @property
     def session_cookie(self) -> str:
@@ -84,6 +92,13 @@ class Console:
     def public_urls(self) -> Mapping[str, str]:
         """The URLs at which users open the services, as far as they are known."""
         return self.local.urls if self.local else self.settings.public_urls
+
+    @property
+    def span_store(self) -> SpanStore | None:
+        """The stored spans, or None unless a local instance exports its spans there."""
+        if self.local and (state := self.local.state).otlp_endpoint == traces_endpoint(state.persistent):
+            return SpanStore(self.local.home.traces)
+        return None
 
     def url(self, path: str, **query: Any) -> str:
         """Return the link to a page of the console. Empty parameters are left out."""

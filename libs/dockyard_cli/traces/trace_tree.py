@@ -60,6 +60,11 @@ def find_traces(store: SpanStore, transaction_id: str) -> list[TraceTree]:
     return sorted((load_trace(store, trace_id) for trace_id in trace_ids), key=lambda trace: trace.start_ns)
 
 
+def name_spans(traces: Sequence[TraceTree]) -> dict[str, str]:
+    """Return the service and the name of each span by its id, to describe the links between some traces."""
+    return {row.span.span_id: f"{row.span.service} {row.span.name}" for trace in traces for row in trace.rows}
+
+
 def _matches(value: object, transaction_id: str) -> bool:
     """Return True if a span attribute is the transaction's id, or the id of one of its sagas (`ID/suffix`)."""
     return f"{value}/".startswith(f"{transaction_id}/")

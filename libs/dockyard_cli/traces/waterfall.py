@@ -1,6 +1,7 @@
 """Rendering of a trace as a text waterfall chart, with one line and one timing bar per span."""
 
 from collections import Counter
+from collections.abc import Mapping
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
@@ -27,11 +28,13 @@ HEADER = f"{'ms':>6} {'took':>8}  "
 class WaterfallChart:
     """A Rich renderable that shows each span of a trace with its start time, duration and timing bar.
 
-    The bars are omitted on a narrow terminal. Markup in span names is not interpreted.
+    The bars are omitted on a narrow terminal. Markup in span names is not interpreted. A span's link is shown if
+    its target is in `span_names`.
     """
 
-    def __init__(self, trace: TraceTree) -> None:
+    def __init__(self, trace: TraceTree, span_names: Mapping[str, str]) -> None:
         self._trace = trace
+        self._span_names = span_names
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         cells = min(options.max_width - len(HEADER) - NAME_CELLS, BAR_CELLS_MAX)
@@ -58,6 +61,8 @@ class WaterfallChart:
             counts = Counter(event.name for event in span.events)
             labels = (name if count == 1 else f"{name} ×{count}" for name, count in counts.items())
             text.append(f" [{escape_unprintable(', '.join(labels))}]", "yellow")
+        for name in filter(None, map(self._span_names.get, span.links)):
+            text.append(f" (link to {escape_unprintable(name)})", "magenta")
         if span.failure:
             text.append(f" error: {escape_unprintable(span.failure)}", "red")
         text.truncate(SPAN_CELLS_MAX, overflow="ellipsis")

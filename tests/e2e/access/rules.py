@@ -97,6 +97,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(READER, "GET /v1/projections", "GET /v1/transactions", "GET /v1/transactions/actions"),
         **_allow(READER, "GET /v1/transactions/{transaction_id}", "GET /v1/transactions/{transaction_id}/timeline"),
         **_allow(READER, "GET /v1/transactions/latest", "GET /v1/transactions/versions"),
+        **_allow(READER, "GET /v1/transactions/counts"),
         "POST /v1/projections/{name}/rebuild": OPERATOR,
         "GET /v1/aggregates/{aggregate_id}": Rule("user", "operator:events"),
         **{

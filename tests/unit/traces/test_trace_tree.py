@@ -45,7 +45,7 @@ def test_cyclic_and_very_deep_traces_are_handled() -> None:
 def render(trace: TraceTree, width: int) -> str:
     buffer = StringIO()
     Console(file=buffer, width=width, force_terminal=True, color_system=None, highlight=False).print(
-        WaterfallChart(trace), crop=False
+        WaterfallChart(trace, {}), crop=False
     )
     return buffer.getvalue()
 

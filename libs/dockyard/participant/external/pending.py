@@ -22,6 +22,7 @@ from dockyard.participant.external.functions import DeclaredFunctions
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.payloads import to_safe_text
+from dockyard.telemetry.tracing import link_to_wait
 
 # A pending answer's reference, and the keys and values of its details, together.
 DETAILS_LENGTH_MAX = 4096
@@ -56,7 +57,7 @@ COUNT_REFRESH = text(
     """
     UPDATE dockyard.external_calls SET refreshes = refreshes + 1
      WHERE transaction_id = :transaction_id AND operation = 'do' AND action = :action AND :step IN ('', step)
-    RETURNING job_id
+    RETURNING job_id, step, coalesce((SELECT traceparent FROM dockyard.jobs WHERE id = job_id), '') AS traceparent
     """
 )
 POLL_NOW = text(
@@ -114,8 +115,10 @@ async def mark_pending(connection: Connection, call: UnfinishedCall, answer: Pen
 async def request_poll(connection: Connection, action: str, transaction_id: str, step: str) -> None:
     """Make the polls of an action's calls in a distributed transaction due. An empty `step` selects all."""
     values = {"action": action, "transaction_id": to_safe_text(transaction_id), "step": to_safe_text(step)}
-    if ids := (await connection.execute(COUNT_REFRESH, values)).column():
-        await connection.execute(POLL_NOW, {"ids": ids})
+    if calls := await connection.execute(COUNT_REFRESH, values):
+        await connection.execute(POLL_NOW, {"ids": calls.column()})
+    for call in calls:
+        link_to_wait("refresh", transaction_id, call.step, call.traceparent)
 
 
 def declare_wakes(context: ServiceContext) -> None:

@@ -21,6 +21,7 @@ from dockyard.saga.admin.types import (
     OperatorActionResult,
     OperatorActionType,
     OperatorRequest,
+    StateCounts,
     Timeline,
     VersionList,
 )
@@ -142,11 +143,16 @@ def _add_query_routes(routes: APIRouter, admin: Callable[[], DistributedTransact
             business_key=business_key,
         )
 
-    # These three must be registered before the next routes, which would match their paths as a transaction id.
+    # These four must be registered before the next routes, which would match their paths as a transaction id.
     @routes.get("/latest", dependencies=READING_OPERATORS)
     async def find_latest_transaction() -> DistributedTransactionPage:
         """List the distributed transaction that started last, if any. This reads every saga, so do not poll it."""
         return await admin().find_latest()
+
+    @routes.get("/counts", dependencies=READING_OPERATORS)
+    async def count_states() -> StateCounts:
+        """Count the sagas and tracked choreographies by state: all unfinished ones, and up to 10,000 ended of each."""
+        return await admin().count_states()
 
     @routes.get("/versions", dependencies=READING_OPERATORS)
     async def list_versions() -> VersionList:

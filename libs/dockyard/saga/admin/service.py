@@ -41,6 +41,7 @@ from dockyard.saga.admin.types import (
     OperatorActionResult,
     OperatorActionType,
     OperatorRequest,
+    StateCounts,
     Timeline,
     TimelineEntry,
     TimelineEntryKind,
@@ -106,6 +107,21 @@ SELECT_IDS = {
         (True, "saga_id < :after ORDER BY saga_id DESC"),
     )
 }
+COUNTED_ROWS_MAX = 10_000
+# Reads the unfinished rows through partial indexes, and of the others only those with the highest ids.
+COUNT_STATES = text(
+    """
+    SELECT CASE WHEN status = 'aborted' THEN 'compensating' WHEN status <> 'ended' THEN status
+                WHEN outcome = 'completed' THEN outcome ELSE 'compensated' END AS state, count(*) AS total
+      FROM (SELECT saga_id, status, outcome FROM dockyard.sagas
+             WHERE status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting'
+            UNION (SELECT saga_id, status, outcome FROM dockyard.sagas ORDER BY 1 DESC LIMIT :limit)
+            UNION SELECT transaction_id, status, outcome FROM dockyard.tracked_choreographies WHERE status <> 'ended'
+            UNION (SELECT transaction_id, status, outcome FROM dockyard.tracked_choreographies
+                    ORDER BY 1 DESC LIMIT :limit)) AS counted
+     GROUP BY 1
+    """
+)
 # This scans the table, because ids with different prefixes do not sort by time. An index would slow every saga.
 SELECT_LATEST_ID = text("SELECT saga_id FROM dockyard.sagas ORDER BY started_at DESC LIMIT 1")
 
@@ -215,6 +231,13 @@ class DistributedTransactionAdmin:
         summaries = [*others, *map(self._summarise, (await self._runtime.log.load(saga_ids)).values())]
         latest = max(summaries, key=lambda summary: summary.started_at, default=None)
         return DistributedTransactionPage([await self._get_summary(latest.transaction_id)] if latest else [], "")
+
+    async def count_states(self) -> StateCounts:
+        """Count the distributed transactions by state. The cost does not grow with the number of ended ones."""
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(COUNT_STATES, {"limit": COUNTED_ROWS_MAX})
+        counts = {row.state: row.total for row in rows}
+        return StateCounts(counts, sum(counts.values()) >= COUNTED_ROWS_MAX)
 
     async def list_versions(self) -> VersionList:
         """Return the number of unfinished sagas of each version that has some."""

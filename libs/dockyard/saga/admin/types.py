@@ -167,6 +167,19 @@ class OperatorActionPage:
     next_page_token: str
 
 
+@dataclass(frozen=True, slots=True)
+class StateCounts:
+    """The numbers of a coordinator's sagas and tracked choreographies.
+
+    Attributes:
+        counts: The number in each state that has some. `compensated` includes `forced`.
+        is_partial: True if there are so many that older ended ones may not be counted.
+    """
+
+    counts: dict[str, int]
+    is_partial: bool
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VersionSummary:
     """The unfinished sagas of one version. A version appears twice if its sagas started with different steps.
