@@ -125,8 +125,8 @@ def tour(
         choices = ", ".join(stop.name for stop in STOPS.values() if stop.control)
         raise typer.BadParameter(f"{lacking[0]} cannot run without its pattern: choose from {choices}")
     # A stop must also end its fault if this command is terminated or its terminal is closed.
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(ending, signal.default_int_handler)
     lab, verdicts = Lab(print_stderr, _find_running_platform(home), Audience if as_json else TerminalAudience), []
     try:
         for number, stop in enumerate(stops, 1):

@@ -187,13 +187,14 @@ async def rate_limiting(shop: ShopClient[Any], audience: Audience) -> list[Obser
     if (missing := EDITION_SIZE - await shop.get_stock(sku)) > 0:
         await shop.api.post("inventory", f"/v1/products/{sku}/receipts", {"quantity": missing})
     audience.tell(f"{EDITION_SIZE} signed lamps go on sale. Mallory's bot orders them in a loop, as a guest.")
-    bought = 0
+    responses, bought = [], 0
     for _ in range(EDITION_SIZE):
-        if (response := await shop.try_to_place(mallory, sku, GUEST)).is_error:
+        responses.append(await shop.try_to_place(mallory, sku, GUEST))
+        if responses[-1].is_error:
             break
-        bought += await shop.count_confirmed(_order_ids([response]))
+        bought += await shop.count_confirmed(_order_ids(responses[-1:]))
     audience.tell(f"The bot has bought {bought}.", "bad" if bought == EDITION_SIZE else "", bar=bought / EDITION_SIZE)
-    for refused in (limited := _refused([response], "rate-limited")):
+    for refused in (limited := _refused(responses, "rate-limited")):
         audience.tell("Its next order gets 429 Too Many Requests, with these headers:", "warn")
         for header in ("RateLimit-Policy", "Retry-After"):
             audience.tell(f"{header}: {refused.headers[header]}", "warn")

@@ -1,6 +1,7 @@
 """A stop of the tour, the observations of its experiment, and the rule that turns them into a verdict."""
 
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
@@ -65,6 +66,7 @@ class Scenario:
     lesson: str
 
     async def __call__(self, lab: Lab) -> Sequence[Observation]:
+        client: AbstractAsyncContextManager[ShopClient[Any]]
         if lab.user_platform and not lab.is_control:
             client = open_shop(lab.user_platform)
         else:

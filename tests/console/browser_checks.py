@@ -105,6 +105,8 @@ class TestScenarios:
             click(page, "Repair it for me")
 
         expect(page.get_by_role("button", name=STOPS[name].title, exact=True)).to_have_attribute("aria-pressed", "true")
+        expect(page.locator("#lesson")).to_have_text(STOPS[name].lesson)
+        page.locator("#checks summary").click()
         expect(page.locator("#checks .badge.good").first).to_be_visible()
         expect(page.locator("#checks .badge.bad")).to_have_count(0)
         expect(page.get_by_text("All services are healthy")).to_be_visible()

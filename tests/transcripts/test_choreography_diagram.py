@@ -30,8 +30,8 @@ def test_each_participant_publishes_the_events_of_its_step() -> None:
 def test_the_rules_form_the_chain_that_timelines_describe() -> None:
     """The order service passes `is_chain` to its tracker."""
     start, abort = INITIAL_EVENTS
-    forward: list[set[object]] = [{start}, *({step.completed} for step in STEPS[:-1])]
-    back: list[set[object]] = [*({step.rejected, step.compensated} for step in STEPS[1:]), {abort}]
+    forward: list[set[type]] = [{start}, *({step.completed} for step in STEPS[:-1])]
+    back: list[set[type]] = [*({step.rejected, step.compensated} for step in STEPS[1:]), {abort}]
     for kind, expected in ((ActionRule, forward), (CompensationRule, back)):
         rules = [rule for rule in RULES if isinstance(rule, kind)]
         assert [{rule.on for rule in rules if rule.action == step.action} for step in STEPS] == expected
