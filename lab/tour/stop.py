@@ -151,7 +151,7 @@ def visit(stop: Stop, lab: Lab, *, demonstrate: bool = True, compare: bool = Tru
     except Exception as error:  # noqa: BLE001  (the tour continues with the next stop)
         return Verdict(stop.name, Outcome.FAILED, f"{type(error).__name__}: {error}", demonstration)
     if demonstrate and not demonstration:
-        return Verdict(stop.name, Outcome.FAILED, "the demonstration observed nothing")
+        return Verdict(stop.name, Outcome.FAILED, "the demonstration observed nothing", demonstration)
     reason = _find_failure(demonstration, control)
     return Verdict(stop.name, Outcome.FAILED if reason else Outcome.PASSED, reason, demonstration, control)
 

@@ -234,6 +234,8 @@ class Consumer:
             yield connection
             for subscriber, deliveries in batch.copies.items():
                 await append_jobs(connection, subscriber.group, list(map(to_job, deliveries)))
+            failpoint(f"consumer.before-commit:{self._group}")
+        failpoint(f"consumer.after-commit:{self._group}")
 
     async def _process(self, batch: _Batch) -> bool:
         """Run the handler on received messages or queue them for retry; return False if another replica was first."""
@@ -267,8 +269,6 @@ class Consumer:
         """
         async with self._consuming(batch) as connection:
             after_commit = await self._apply_or_defer(connection, batch.handled) if batch.handled else None
-            failpoint(f"consumer.before-commit:{self._group}")
-        failpoint(f"consumer.after-commit:{self._group}")
         if after_commit is not None:
             after_commit()
 
