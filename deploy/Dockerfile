@@ -29,7 +29,7 @@ COPY services /srv/services
 RUN rm -r /srv/services/shop/cli /srv/services/shop/audit \
  && find /srv -name '*_pb2*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
- && cp /srv/libs/dockyard/runtime/readiness_probe.py /opt/dockyard/ \
+ && cp /srv/libs/dockyard/process/readiness_probe.py /opt/dockyard/ \
  && /opt/dockyard/bin/python /tmp/register_package.py
 
 FROM packages AS cli

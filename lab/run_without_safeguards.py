@@ -7,22 +7,24 @@ Drills and tests use it to show what goes wrong without a safeguard. It is not p
 
 import sys
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from sqlalchemy import text
 
+from dockyard.context.safeguards import Safeguards
 from dockyard.errors import UnavailableError
-from dockyard.execution.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
-from dockyard.execution.postgres_barrier import PostgresBarrier
+from dockyard.idempotency.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
+from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.relay import OutboxRelay
-from dockyard.participant.safeguard_factories import SafeguardFactories
-from dockyard.participant.termination import AbortSagas, CoordinatorOutcome
+from dockyard.participant.termination import AbortSagas, CoordinatorOutcome, cancel_durably
 from dockyard.resilience.admission import AdmissionController
 from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.gcra import RateLimitDecision, RateLimitPolicy
+from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.resilience.retry import RetryBudget
 from dockyard.service import serve
 
@@ -57,7 +59,7 @@ class PublishOnceRelay(OutboxRelay):
 
     async def step(self) -> int:
         try:
-            await self._broker.describe_streams(self._groups_by_stream)
+            await self._broker.describe_streams(self._streams.groups_by_stream)
         except UnavailableError:
             await self._database.execute_write(DROP_NEW_EVENTS, {})
             raise
@@ -107,37 +109,27 @@ async def cancel_without_logging(abort: AbortSagas, transaction_ids: Sequence[st
     return dict.fromkeys(transaction_ids, CoordinatorOutcome.CANCEL)
 
 
-# For each safeguard's name, the fields of `SafeguardFactories` that disable it.
-NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
-    "barrier": {"barrier": NullBarrier},
-    "inbox": {"inbox": NullInbox},
-    "outbox": {"relay": PublishOnceRelay},
-    "concurrency-limit": {"admission": NullAdmissionController},
-    "rate-limit": {"rate_limiter": NullRateLimiter()},
-    "decision-log": {"decide": cancel_without_logging},
-    "breaker": {"breaker": NullBreaker},
-    "retry-budget": {"retry_budget": UnlimitedRetryBudget},
+# For each safeguard's name, the replacements that disable it.
+NULL_OBJECTS: Mapping[str, Mapping[Any, Any]] = {
+    "barrier": {PostgresBarrier: NullBarrier},
+    "inbox": {Inbox: NullInbox},
+    "outbox": {OutboxRelay: PublishOnceRelay},
+    "concurrency-limit": {AdmissionController: NullAdmissionController},
+    "rate-limit": {
+        LocalRateLimiter: lambda _: NullRateLimiter(),
+        open_rate_limiter: lambda *_: nullcontext(NullRateLimiter()),
+    },
+    "decision-log": {cancel_durably: cancel_without_logging},
+    "breaker": {CircuitBreaker: NullBreaker},
+    "retry-budget": {RetryBudget: UnlimitedRetryBudget},
 }
-
-
-def safeguards_without(names: str) -> SafeguardFactories:
-    """Return the factories for a service's safeguards, with the named ones replaced by no-op versions.
-
-    Args:
-        names: The safeguards to disable, separated by commas, such as "breaker,retry-budget". See `NULL_OBJECTS`.
-
-    Raises:
-        KeyError: A name is unknown.
-    """
-    return SafeguardFactories(
-        **{field: null for name in names.split(",") for field, null in NULL_OBJECTS[name].items()}
-    )
 
 
 def main(names: str, service: str) -> int:
     """Run a service with the safeguards in `names`, such as its circuit breaker, disabled. Return its exit code."""
     process = serve.load_definition(service)
-    build = partial(process.build, safeguards=safeguards_without(names))  # type: ignore[call-arg]
+    replacements = {default: null for name in names.split(",") for default, null in NULL_OBJECTS[name].items()}
+    build = partial(process.build, safeguards=Safeguards(replacements))  # type: ignore[call-arg]
     print(f"{service} runs without these safeguards: {names}", file=sys.stderr)
     return serve.main(replace(process, build=build), [])
 

@@ -11,8 +11,8 @@ from typing import Generic, TypeVar
 
 import uvloop
 
+from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import NotFoundError
-from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard_cli import PlatformEndpoints, print_stderr
 from dockyard_cli.api_client import ensure_platform
 from dockyard_cli.credentials import with_admin_scheme

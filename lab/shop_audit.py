@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from dockyard.audit import audit
 from dockyard.audit.builtin_invariants import operator_warnings
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from shop.audit.runner import guarantees
 from shop.audit.transaction_index import GuaranteeViolation
 

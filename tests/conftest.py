@@ -22,7 +22,7 @@ import redis.asyncio as redis_client
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from redis import Redis
 
-from dockyard.runtime.urls import no_proxy_with_loopback
+from dockyard.network.urls import no_proxy_with_loopback
 from dockyard.service.serve import GC_THRESHOLD
 from dockyard_cli.local import ports
 from dockyard_cli.local.options import PlatformOptions
@@ -146,7 +146,7 @@ LONGEST_FIRST = (
     "tests/integration/coordination/test_three_d_secure",
     "tests/integration/coordination/",
     "tests/releases/",
-    "tests/integration/execution/",
+    "tests/integration/handlers/",
     "tests/integration/local/test_platform_cli.py",
     "tests/conformance/test_lease_store.py",
     "tests/simulation/",

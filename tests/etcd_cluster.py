@@ -9,7 +9,7 @@ from pathlib import Path
 
 import httpx
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.server_executables import find_executables

@@ -24,7 +24,7 @@ async def delivering(
     publisher: str = "",
 ) -> AsyncIterator[None]:
     """Handle `(key, event)` pairs as one batch, and commit when the block ends. A handler's error is raised."""
-    dispatcher = EventDispatcher(service.context, topic, service._messaging.subscriptions[topic])
+    dispatcher = EventDispatcher(service.registry.context, topic, service.registry.messaging.subscriptions[topic])
     deliveries = []
     for number, (key, event) in enumerate(events, 1):
         codec = topic.codec(type(event))

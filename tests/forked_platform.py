@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard.telemetry.logs import configure_logging
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.forked_module import run_module_and_exit

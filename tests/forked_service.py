@@ -18,8 +18,8 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from dockyard.runtime import failpoints
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
+from dockyard.process import failpoints
 from dockyard.service import serve
 from dockyard_cli.local.polling import wait_until
 from lab import run_without_safeguards

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from dockyard import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.jobs.queue import JobQueue
 from tests.running_service import rows
 
@@ -13,7 +13,7 @@ PASS_TIME = """
 """
 
 
-async def run_jobs(context: ServiceContext, prefix: str = "") -> int:
+async def run_jobs(context: FrameworkContext, prefix: str = "") -> int:
     """End all leases and backoffs, make one attempt at each due job, and return their number."""
     await rows(context.settings.database_url, END_DELAYS)
     return await context.get(JobQueue).run_due(prefix)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 
 LINES_MAX = 40
 BYTES_MAX = 12_000

@@ -10,13 +10,13 @@ import asyncpg
 import grpc
 import httpx
 
-from dockyard import Action, DockyardError, Service, ServiceContext
-from dockyard.execution.barrier import Operation
+from dockyard import Action, DockyardError, Service
+from dockyard.clock import Clock
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.grpc.client import create_channel
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
-from dockyard.runtime.clock import Clock
+from dockyard.participant.registered_actions import ParticipantRuntime
 from tests import kept_connections
 from tests.tokens import AUTH_SETTINGS, bearer
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -37,7 +37,7 @@ class RunningService:
     """A service that runs in this process. The HTTP clients call its apps directly, as ada with all scopes."""
 
     service: Service[Any]
-    context: ServiceContext
+    context: FrameworkContext
     url: str
     http: httpx.AsyncClient
     admin_http: httpx.AsyncClient
@@ -86,7 +86,7 @@ class RunningService:
     @asynccontextmanager
     async def serve_grpc(self, listener: Literal["public", "internal"], port: int = 0) -> AsyncIterator[str]:
         """Serve one of the service's gRPC APIs, by default on a free port, and yield its address."""
-        apis = self.context.get(self.service._apis.create_grpc_apis)
+        apis = self.context.get(self.service.registry.apis.create_grpc_apis)
         server, set_serving = apis.create_internal_server() if listener == "internal" else apis.create_public_server()
         port = server.add_insecure_port(f"127.0.0.1:{port}")
         await server.start()
@@ -103,7 +103,6 @@ async def run_service(
     url: str,
     *,
     clock: Clock | None = None,
-    safeguards: SafeguardFactories = ALL_SAFEGUARDS,
     background_tasks: bool = False,
     **settings: Any,
 ) -> AsyncIterator[RunningService]:
@@ -115,7 +114,7 @@ async def run_service(
     values = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **settings)
     headers = bearer("ada", "staff", "operator")
     async with (
-        service.running(values, clock=clock, safeguards=safeguards, background_tasks=background_tasks) as context,
+        service.running(values, clock=clock, background_tasks=background_tasks),
         httpx.AsyncClient(
             transport=httpx.ASGITransport(service.app), base_url="http://service", headers=headers
         ) as http,
@@ -123,7 +122,7 @@ async def run_service(
             transport=httpx.ASGITransport(service.admin_app), base_url="http://admin", headers=headers
         ) as admin_http,
     ):
-        yield RunningService(service, context, url, http, admin_http)
+        yield RunningService(service, service.registry.context, url, http, admin_http)
 
 
 async def rows(url: str, query: str, *values: Any) -> list[tuple[Any, ...]]:

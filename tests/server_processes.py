@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.clock import Clock, SystemClock
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres, redis
 from dockyard_cli.local.polling import POLL_INTERVAL_SECONDS, last_error_line

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from order.service import OrderSettings
 from shop.envelope_encryption import EnvelopeEncryptor, generate_key_pair

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from dockyard import Caller
 from dockyard.auth import DevelopmentIssuer
-from dockyard.runtime.request_metadata import current_request, set_request_metadata
+from dockyard.request.metadata import current_request, set_request_metadata
 
 ISSUER = DevelopmentIssuer()
 # The one service that may call the internal gRPC port, and its secret.

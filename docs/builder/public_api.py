@@ -26,8 +26,8 @@ PUBLIC_MODULES = [
 OTHER_TYPES = (
     "dockyard.kafka.settings.KafkaSettings",
     "dockyard.resilience.call_policy.CallPolicy",
-    "dockyard.runtime.request_metadata.RequestMetadata",
-    "dockyard.runtime.settings.MigrationSettings",
+    "dockyard.request.metadata.RequestMetadata",
+    "dockyard.settings.MigrationSettings",
     "dockyard_cli.local.platform.LocalPlatform",
 )
 PUBLIC_SPECIAL_METHODS = ("__init__", "__call__", "__getitem__")

@@ -14,7 +14,7 @@ import httpx
 import typer
 import uvloop
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli import JsonOption, print_stderr
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.local.options import PlatformOptions

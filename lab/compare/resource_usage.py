@@ -11,7 +11,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from dockyard.db.postgres import connect
-from dockyard.runtime.redis_client import open_redis
+from dockyard.network.redis_client import open_redis
 from dockyard.telemetry import names
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.runner import LocalRunner

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from dockyard_cli.local.platform import LocalPlatform
 from lab.load.machine import read_resident_bytes
 from lab.load.open_loop import ClientRetryProfile, OpenLoopLoadGenerator

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock
 from lab.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody, RetryWindow, encode_order
 from lab.load.http_client import HttpConnection
 from lab.load.order_generator import GeneratedOrder

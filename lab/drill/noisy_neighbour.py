@@ -1,6 +1,6 @@
 """The rate limit drill: one customer sends more orders than the platform can handle while others keep ordering."""
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit

@@ -9,7 +9,7 @@ from itertools import cycle, pairwise
 from statistics import median
 from urllib.parse import urlsplit
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from dockyard_cli.credentials import with_admin_scheme
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.status import ReplicaLeaseMetrics, fetch_health

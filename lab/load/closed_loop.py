@@ -11,8 +11,8 @@ from functools import partial
 
 import msgspec
 
+from dockyard.clock import Clock, IdGenerator
 from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
-from dockyard.runtime.clock import Clock, IdGenerator
 from lab.load.http_client import ACCESS_ERRORS, HttpConnection, HttpResponse, encode_post
 from lab.load.order_generator import GeneratedOrder, build_unknown_product_order
 from shop.coordination_modes import CoordinationMode

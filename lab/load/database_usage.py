@@ -7,8 +7,8 @@ from statistics import median
 
 import asyncpg
 
+from dockyard.clock import Clock
 from dockyard.db.postgres import connect
-from dockyard.runtime.clock import Clock
 from dockyard.telemetry import names
 from lab.load.closed_loop import place_over_http
 from lab.load.http_client import HttpConnection

@@ -4,9 +4,9 @@ from typing import TYPE_CHECKING
 
 import grpc
 
+from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, OverloadedError, RequestInProgressError, UnavailableError
 from dockyard.grpc.errors import from_rpc_error
-from dockyard.runtime.clock import Clock
 from lab.load.closed_loop import (
     PREFER_WAIT_SECONDS,
     RETRY_DELAY_SECONDS,

@@ -14,8 +14,8 @@ from enum import StrEnum
 import msgspec
 from msgspec.structs import replace
 
+from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock
 from lab.load.closed_loop import OrderResponseBody, encode_order, quantile
 from lab.load.http_client import HttpConnection
 from lab.load.order_generator import GeneratedOrder

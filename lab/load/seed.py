@@ -7,8 +7,8 @@ from random import Random
 
 import msgspec
 
+from dockyard.clock import Clock
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock
 from lab.load.closed_loop import RETRY_DELAY_SECONDS, RETRYABLE_STATUSES, SUCCESS_STATUSES
 from lab.load.http_client import HttpConnection, HttpResponse, encode_post
 from lab.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_address, build_catalogue

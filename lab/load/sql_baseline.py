@@ -16,8 +16,8 @@ from statistics import median
 
 import asyncpg
 
+from dockyard.clock import Clock
 from dockyard.db.postgres import connect
-from dockyard.runtime.clock import Clock
 from lab.load.machine import read_tree_cpu_seconds
 
 PRODUCT_COUNT = 1000

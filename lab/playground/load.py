@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter, deque
 from contextlib import closing
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from dockyard_cli import PlatformEndpoints
 from lab.load.open_loop import ClientRetryProfile, OpenLoopLoadGenerator, count_outcomes, raise_open_file_limit
 from lab.load.order_generator import SCENARIO_SHARES

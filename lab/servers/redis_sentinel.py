@@ -14,7 +14,7 @@ from redis import Redis, RedisError
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessSpec, start_child
 from dockyard_cli.local.polling import pause, wait_until

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 
 Tone = Literal["", "good", "warn", "bad"]
 

@@ -11,9 +11,9 @@ from typing import Any, Generic, TypeVar
 import httpx
 
 from dockyard.auth.identity import OPERATOR
+from dockyard.clock import Clock, IdGenerator, SystemClock
 from dockyard.db.postgres import connect
 from dockyard.errors import ConflictError, UnavailableError
-from dockyard.runtime.clock import Clock, IdGenerator, SystemClock
 from dockyard_cli import PlatformEndpoints, RetryingHttpClient, open_client
 from dockyard_cli.local.platform import LocalPlatform
 from shop.scopes import STAFF

@@ -40,7 +40,7 @@ _STOPS = (
         experiment=Scenario(
             transaction_scenarios.choreography, "Each service reacts to an event, so the flow needs no coordinator."
         ),
-        code=["services/inventory/choreography.py", "libs/dockyard/choreography/runner.py"],
+        code=["services/inventory/choreography.py", "libs/dockyard/choreography/reactions.py"],
         page="patterns/choreography.md",
     ),
     Stop(
@@ -73,7 +73,7 @@ _STOPS = (
             transaction_scenarios.idempotency,
             "With the same key, a retry gets the stored result and has no second effect.",
         ),
-        code=["libs/dockyard/execution/barrier.py", "services/order/handlers.py"],
+        code=["libs/dockyard/idempotency/barrier.py", "services/order/handlers.py"],
         page="patterns/idempotency.md",
     ),
     Stop(
@@ -216,7 +216,7 @@ _STOPS = (
         experiment=Scenario(
             order_scenarios.crash_recovery, "The saga's log survives its process, so another one finishes the order."
         ),
-        code=["libs/dockyard/saga/driver.py", "libs/dockyard/execution/barrier.py"],
+        code=["libs/dockyard/saga/driver.py", "libs/dockyard/idempotency/barrier.py"],
         page="patterns/saga.md",
     ),
     Stop(
@@ -247,7 +247,7 @@ _STOPS = (
         experiment=Scenario(
             order_scenarios.repair, "A saga that cannot finish is parked for an operator, and never forgotten."
         ),
-        code=["libs/dockyard/saga/state_machine.py", "libs/dockyard/saga/admin/service.py"],
+        code=["libs/dockyard/saga/state_machine.py", "libs/dockyard/admin/transactions.py"],
         page="coordination.md#resolve-a-stuck-order",
     ),
     Stop(

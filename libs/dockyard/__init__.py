@@ -33,6 +33,7 @@ Put the line `[services.hotels]` in `dockyard.toml`. `dockyard up` then starts t
 
 The docstring of each subpackage is the guide to its subject:
 
+* `dockyard.commands`: a service's own writes take effect once for each idempotency key.
 * `dockyard.participant`: an `Action` is one service's part of a distributed transaction, with its compensation.
 * `dockyard.saga`: a `Saga` runs actions in order, as a saga, as try-confirm-cancel (TCC) or as a two-phase commit.
 * `dockyard.messaging`: a `Topic` carries events, with a transactional outbox, an inbox and dead letters.
@@ -45,7 +46,8 @@ The docstring of each subpackage is the guide to its subject:
 * `dockyard.resilience`: rate limits, load shedding, retries and circuit breakers.
 * `dockyard.db`: migrations and prepared SQL.
 * `dockyard.telemetry`: traces, metrics and logs.
-* `dockyard.runtime`, `dockyard.cluster`: a request's deadline and priority, and the leader among the replicas.
+* `dockyard.request`, `dockyard.cluster`: a request's deadline and priority, and the leader among the replicas.
+* `dockyard.admin`: operators inspect and repair distributed transactions.
 * `dockyard.audit`: invariants that are checked across the services' databases.
 * `dockyard.testing`: pytest fixtures that run a system and crash its services.
 

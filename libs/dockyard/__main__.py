@@ -7,7 +7,7 @@ import sys
 from importlib.util import find_spec
 from itertools import accumulate
 
-from dockyard.runtime.service_module import find_service_module
+from dockyard.process.service_module import find_service_module
 
 # Imports create many objects and almost no garbage. The service sets its own thresholds once it is ready.
 STARTUP_GC_THRESHOLD = 1_000_000

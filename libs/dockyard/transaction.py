@@ -9,11 +9,11 @@ from typing import Any, TypeVar, cast
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.execution_mode import ExecutionMode
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.topics import Topic
 from dockyard.telemetry.tracing import current_traceparent

@@ -15,8 +15,8 @@ from urllib.parse import quote
 import msgspec
 
 from dockyard.auth.identity import OPERATOR
+from dockyard.clock import is_sortable_id
 from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
-from dockyard.runtime.clock import is_sortable_id
 from dockyard_cli.api_client import (
     REQUEST_TIMEOUT_SECONDS,
     ApiResponseError,

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import httpx
 import typer
 
+from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError, format_error
-from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard_cli.credentials import bearer_headers, describe_token_problem, environment_token, tls_verify
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform

@@ -17,7 +17,7 @@ from joserfc.errors import JoseError
 
 from dockyard.auth import DevelopmentIssuer
 from dockyard.errors import InvalidRequestError, StartupError
-from dockyard.runtime.certificates import CertificateStore, get_certificate_store
+from dockyard.network.certificates import CertificateStore, get_certificate_store
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.system import System
 

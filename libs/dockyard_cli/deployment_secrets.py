@@ -18,8 +18,8 @@ from urllib.parse import quote, unquote, urlsplit
 
 import msgspec
 
-from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE
-from dockyard.runtime.urls import MALFORMED_URL_MESSAGE, is_parseable_url
+from dockyard.network.certificates import CA_FILE, CERT_FILE, KEY_FILE
+from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.credentials import complete_peer_secrets, load_issuer
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 
 CA_VALIDITY_DAYS = 3650
 CERTIFICATE_VALIDITY_DAYS = 365

@@ -50,7 +50,7 @@ def service_rules(namespace: str, service: "dockyard.Service[Any]") -> str:
     from dockyard.resilience.rate_limiter import KEY_PREFIX  # noqa: PLC0415
 
     rules = [CONNECTION_COMMANDS, RATE_LIMIT_COMMANDS, f"~{KEY_PREFIX.format(namespace, service.name)}:*"]
-    if service.published_topics or service.subscribed_events:
+    if service.registry.published_topics or service.registry.subscribed_events:
         rules += [MESSAGING_COMMANDS, *_messaging_keys(namespace, service)]
     return " ".join(rules)
 
@@ -66,10 +66,10 @@ def _messaging_keys(namespace: str, service: "dockyard.Service[Any]") -> Iterato
 
     stream_prefixes = keys.STREAM_PREFIX.format(namespace), keys.METADATA_PREFIX.format(namespace)
     group_prefix, name = keys.GROUP_PREFIX.format(namespace), service.name
-    for topic_name in (keys.PROBE_TOPIC, *(topic.name for topic in service.published_topics)):
+    for topic_name in (keys.PROBE_TOPIC, *(topic.name for topic in service.registry.published_topics)):
         yield from (f"~{prefix}{topic_name}:{name}:*" for prefix in stream_prefixes)
         yield f"%R~{group_prefix}*:{topic_name}:{name}:*"
     yield f"~{group_prefix}{name}-{keys.PROBE_TOPIC}:*"
-    for topic in service.subscribed_events:
+    for topic in service.registry.subscribed_events:
         yield from (f"%R~{prefix}{topic.name}:*" for prefix in stream_prefixes)
         yield f"~{group_prefix}{topic.consumer_group(name)}:*"

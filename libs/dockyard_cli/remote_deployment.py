@@ -16,7 +16,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from dockyard.auth import DevelopmentIssuer
-from dockyard.runtime.urls import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
+from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
 from dockyard_cli.credentials import TokenSource, with_admin_scheme
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.system import System

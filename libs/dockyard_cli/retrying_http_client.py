@@ -9,9 +9,9 @@ from typing import Any
 
 import httpx
 
+from dockyard.clock import Clock, SystemClock
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.http_responses import no_cookies
+from dockyard.network.http_responses import no_cookies
 from dockyard_cli.api_client import REQUEST_TIMEOUT_SECONDS, idempotency_header, parse_api_error
 from dockyard_cli.credentials import tls_verify
 

@@ -18,7 +18,7 @@ import msgspec
 import dockyard
 import dockyard.audit
 from dockyard.errors import InvalidRequestError
-from dockyard.runtime.service_module import find_service_module
+from dockyard.process.service_module import find_service_module
 from dockyard_cli.plugins import Plugin
 
 T = TypeVar("T")
@@ -348,7 +348,7 @@ class System:
             raise SystemFileError(f"the module {module} must assign a `dockyard.Service` to `service`")
         if service.name != name:
             raise SystemFileError(f"{module} calls its service {service.name}, but {FILE_NAME} says {name}: rename one")
-        if service.process.is_embedded != spec.is_embedded:
+        if service.registry.process.is_embedded != spec.is_embedded:
             raise SystemFileError(
                 f"{module} and {FILE_NAME} disagree about whether {name} is embedded: set both `embedded=True` in "
                 f"`Service` and `embedded = true` in [services.{name}], or neither"

@@ -6,7 +6,7 @@ from typing import Any
 
 from rich.console import Group, RenderableType
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.options_and_output import format_duration, format_timestamp
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 

@@ -11,12 +11,7 @@ from typing import Literal
 from sqlalchemy import ColumnElement, false, or_, select
 
 from dockyard import ConflictError, NotFoundError, Transaction, format_error
-from dockyard.saga import (
-    DistributedTransactionQuery,
-    DistributedTransactionSummary,
-    OperatorRequest,
-    Timeline,
-)
+from dockyard.admin import DistributedTransactionQuery, DistributedTransactionSummary, OperatorRequest, Timeline
 from order.domain import ABANDONED_AFTER_SECONDS, NAIVE, Order, OrderStatus
 from order.models import OrderRow
 from order.service import orders, service

@@ -6,10 +6,11 @@ ADR 37.
 
 import asyncio
 
-from dockyard import ServiceContext, UnavailableError
+from dockyard import ConflictError, ServiceContext, Transaction, UnavailableError
 from dockyard.auth import current_caller
 from dockyard.resilience import RateLimitPolicy
-from order.domain import OrderStatus
+from order.customers import lock_customer
+from order.domain import Order, OrderStatus
 from order.service import orders, service
 from shop.scopes import GUEST
 from shop.topics import CHECKOUTS, ORDERS
@@ -51,6 +52,21 @@ service.admission_control(
     reject_early=["POST /v1/orders"],
     pass_replays=True,
 )
+
+
+async def admit_order(tx: Transaction, order: Order) -> None:
+    """Count a new order against its customer's limits, and keep its admission slot until its checkout has settled.
+
+    Raises:
+        ConflictError: If the customer is being erased, or has reached a limit (`CustomerLimitError`).
+    """
+    customer = await lock_customer(tx, order.customer_id)
+    if customer.erasure_id:
+        raise ConflictError("your data is being erased; order again afterwards", code="erasure-in-progress")
+    customer.check_limits(tx.now)
+    if not order.is_decided:
+        customer.add_unfinished(tx, order)
+    tx.after_commit(lambda: slots().release_when_settled(order.id))
 
 
 class SlotReleaser:

@@ -16,7 +16,7 @@ from sqlalchemy.orm import aliased
 from dockyard import RecordedEvent, UnavailableError
 from dockyard.db import Connection
 from dockyard.http import decode_page_token, encode_page_token
-from dockyard.runtime import current_request
+from dockyard.request import current_request
 from order.choreography import checkouts
 from order.domain import STATUS_AFTER, Order, OrderCancelled, OrderPlaced, OrderRejected, get_payment_confirmation
 from order.models import OrderRow

@@ -9,7 +9,7 @@ import re
 from dataclasses import replace
 
 from dockyard import RecordedEvent
-from dockyard.saga import Timeline, TimelineEntry, TimelineEntryKind
+from dockyard.admin import Timeline, TimelineEntry, TimelineEntryKind
 
 PARKED_REASON = "the order waits for an operator"
 # The errors whose messages are written for customers.

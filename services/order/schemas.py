@@ -6,8 +6,8 @@ from typing import Annotated, Any, Literal
 from pydantic import ConfigDict, Field
 
 from dockyard import InvalidRequestError
+from dockyard.admin import TimelineEntryKind
 from dockyard.http import RequestBody, ResponseBody
-from dockyard.saga import TimelineEntryKind
 from order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, OrderStatus
 from shop.fields import CUSTOMER_ID, KEYWORD, TEXT, CardToken, Sku, invalid_field_error
 from shop.schemas import AddressIn, MoneyOut

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from dockyard import RecordedEvent, format_error
-from dockyard.saga import Timeline, TimelineEntry, TimelineEntryKind
+from dockyard.admin import Timeline, TimelineEntry, TimelineEntryKind
 from order import domain
 from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
 

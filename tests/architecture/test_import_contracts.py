@@ -20,7 +20,7 @@ from tests.architecture.source_files import ROOT
 CONFIGURATION = read_configuration(str(ROOT / "pyproject.toml"))
 CONTRACT_NAMES = {contract["id"]: contract["name"] for contract in CONFIGURATION["contracts_options"]}
 SERVICES = sorted(path.parent.name for path in ROOT.glob("services/*/main.py"))
-LAYERS = ["telemetry", "runtime", "db", "http", "resilience", "cluster", "core", "messaging", "participant", "saga"]
+LAYERS = ["telemetry", "process", "db", "http", "resilience", "cluster", "context", "messaging", "participant", "saga"]
 CLI_LAYERS = ["local", "traces", "console", "development", "commands", "cli"]
 
 # Pairs of importer and imported module. They are written by hand, so that weakening a contract fails a test.
@@ -35,7 +35,7 @@ VIOLATIONS = {
     "public-api-only": [
         ("psp.injected", "dockyard.saga.driver"),
         ("psp.injected", "dockyard.transaction"),
-        ("psp.injected", "dockyard.core.context"),
+        ("psp.injected", "dockyard.context.framework_context"),
         ("examples.travel.hotels.injected", "dockyard.saga.driver"),
     ],
     "independent-services": [
@@ -54,7 +54,7 @@ VIOLATIONS = {
     "pure-cores": [
         *((f"{path.parent.name}.domain", "asyncio") for path in ROOT.glob("services/*/domain.py")),
         ("dockyard.saga.state_machine", "time"),
-        ("dockyard.execution.barrier", "sqlalchemy"),
+        ("dockyard.idempotency.barrier", "sqlalchemy"),
         ("order.domain", "dockyard.db"),
     ],
     "services-without-tools": [

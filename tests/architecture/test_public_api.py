@@ -127,7 +127,7 @@ def test_applications_use_no_internal_member_of_the_main_classes(api: PublicApi)
         cls = api.exported[f"dockyard.{class_name}"]
         assert isinstance(cls, Class)
         internal |= {f"{variable}.{name}" for name in cls.members.keys() - api.members(cls).keys()}
-    assert {"context.safeguards", "tx.unit"} <= internal
+    assert {"service.registry", "tx.unit"} <= internal
     texts = {path: text for path, text in text_files() if path.startswith(APPLICATIONS)}
     uses = {(path, use) for path, text in texts.items() for use in re.findall(r"\b(?=(\w+\.\w+))", text)}
     assert {(path, use) for path, use in uses if use in internal} == set()

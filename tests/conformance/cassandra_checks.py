@@ -14,8 +14,8 @@ from cart.domain import Cart, Edit
 from cart.service import CartSettings
 from cart.store import CartKey, CartStore, Consistency
 from dockyard import InDoubtError, Transaction, UnavailableError
+from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import StartupError
-from dockyard.runtime.clock import IdGenerator, SystemClock
 from lab.drill.cassandra_cluster import CassandraCluster, CassandraNode, run_cassandra
 from tests.conformance.cart_store import CARTS_MAX, QUORUM, WITH_LAMP, Abandon, CartStoreConformance, DeleteCustomer
 

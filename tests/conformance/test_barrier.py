@@ -9,9 +9,9 @@ import pytest_asyncio
 from msgspec.structs import replace
 from sqlalchemy import text
 
-from dockyard.core.execution_mode import ExecutionMode
 from dockyard.db.database import Database
-from dockyard.execution.barrier import (
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,
@@ -23,8 +23,8 @@ from dockyard.execution.barrier import (
     KeyReusedVerdict,
     Operation,
 )
-from dockyard.execution.fingerprints import Fingerprint
-from dockyard.execution.postgres_barrier import PostgresBarrier
+from dockyard.idempotency.fingerprints import Fingerprint
+from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
 from tests.waiting import until

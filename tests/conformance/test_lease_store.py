@@ -7,12 +7,12 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
+from dockyard.clock import SystemClock
 from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
 from dockyard.cluster.lease_store import LEASE_LOST, LeaseStore, Member
 from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.ports import free_port
 from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.fakes.lease_store import MemoryLeaseStore

@@ -12,10 +12,10 @@ import pytest_asyncio
 from msgspec.structs import replace
 from sqlalchemy import text
 
+from dockyard.clock import SystemClock
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, PendingError, RejectedError
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import Deadline
+from dockyard.request.metadata import Deadline
 from dockyard.saga import decisions, waits
 from dockyard.saga.definition import Decision, WaitActivity
 from dockyard.saga.log import (

@@ -15,9 +15,9 @@ from fastapi import Form, HTTPException
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import ValidationError
 
+from dockyard.admin.types import VersionList, VersionSummary
 from dockyard.auth.routes import READING_OPERATORS
-from dockyard.runtime.clock import SystemClock
-from dockyard.saga.admin.types import VersionList, VersionSummary
+from dockyard.clock import SystemClock
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console

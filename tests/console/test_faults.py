@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.process_liveness import identify_process, is_stopped
+from dockyard.clock import SystemClock
+from dockyard.process.liveness import identify_process, is_stopped
 from dockyard_cli.local.faults import Fault, inject
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 

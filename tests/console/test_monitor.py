@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import httpx
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.console.monitor import Monitor, ServiceHealth, Traffic, compute_rates, count_traffic, parse_samples
 from dockyard_cli.console.replicas import Replica
 

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from dockyard import UnavailableError
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.replicas import PENDING, DeployedReplicas
 from tests.waiting import until

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from dockyard import SagaRun, Service, ServiceSettings, Transaction
-from dockyard.saga.admin import service as admin_service
+from dockyard.admin import transactions as admin_service
 from dockyard_cli.console import app
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs

@@ -18,7 +18,7 @@ import pytest
 from alembic.script import ScriptDirectory
 from packaging.utils import canonicalize_name
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from lab.tour.registry import SCENARIOS
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES

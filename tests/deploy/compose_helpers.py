@@ -16,7 +16,7 @@ from typing import Any
 
 import httpx
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from shop.service_names import CHECKOUT_SERVICES
 from tests.shop_system import SERVICES

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import httpx
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 
 TIMEOUT_SECONDS = 120.0

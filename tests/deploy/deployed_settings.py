@@ -11,8 +11,8 @@ from cryptography import x509
 from starlette.responses import Response
 
 from dockyard.http.server import AllowedHostsMiddleware
-from dockyard.runtime.settings import load_settings, split_list
 from dockyard.service.serve import load_definition
+from dockyard.settings import load_settings, split_list
 from dockyard_cli import System
 from dockyard_cli.remote_deployment import RemoteDeployment
 from tests.shop_system import SHOP

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
-from dockyard.runtime.settings import load_settings
+from dockyard.settings import load_settings
 from dockyard_cli.console.settings import ConsoleSettings
 from tests.deploy.conftest import ROOT, readme_commands
 from tests.deploy.helm_chart import DEVELOPMENT, PRODUCTION, HelmError, Manifest, example_values, render_chart

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import yaml
 
-from dockyard.runtime.settings import InvalidSettingsError
+from dockyard.settings import InvalidSettingsError
 from dockyard_cli import System
 from shop.service_names import SERVICE_NAMES
 from tests.deploy.conftest import copy_checkout, create_secrets

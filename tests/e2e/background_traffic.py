@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 import grpc
 import httpx
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.platform import LocalPlatform
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2

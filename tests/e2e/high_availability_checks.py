@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli import System
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until

@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 
 from dockyard.auth.identity import OPERATOR
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from shop.scopes import STAFF

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 import order.saga  # noqa: F401  (it declares the last step of ERASURE)
-from dockyard.core.context import commit_failpoints
+from dockyard.context.framework_context import commit_failpoints
 from dockyard.erasure.eraser import erasure_failpoints
 from dockyard.saga.builder import compile_saga
 from dockyard.testing import RunningSystem

@@ -6,7 +6,7 @@ import asyncpg
 import grpc
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from shop.order.v1 import products_pb2, products_pb2_grpc
 from tests.e2e.platform_client import PlatformClient

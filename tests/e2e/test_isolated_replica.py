@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard.saga.isolation_detector import CHECK_INTERVAL_SECONDS, CHECKS_UNTIL_CHANGE
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until

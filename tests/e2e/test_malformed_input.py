@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 from standardwebhooks import Webhook
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory

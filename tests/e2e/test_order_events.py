@@ -11,7 +11,7 @@ import grpc
 import httpx
 import pytest
 
-from dockyard.runtime.urls import GRPC_NO_PROXY
+from dockyard.network.urls import GRPC_NO_PROXY
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
 from shop.order.v1 import order_pb2, order_pb2_grpc

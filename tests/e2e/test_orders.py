@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import httpx
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient, fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.clock import IdGenerator, SystemClock
 from tests.conftest import private_port_offset
 from tests.waiting import eventually
 

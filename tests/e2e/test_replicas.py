@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from lab.shop_audit import audit_databases

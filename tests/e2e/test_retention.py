@@ -7,8 +7,8 @@ from itertools import product
 import httpx
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.db.purge import SECONDS_PER_DAY
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from lab.shop_audit import audit_databases

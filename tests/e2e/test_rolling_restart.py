@@ -9,7 +9,7 @@ from functools import partial
 import httpx
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from lab.shop_audit import audit_databases

@@ -8,8 +8,8 @@ import pytest
 import uvloop
 
 from dockyard.auth.identity import OPERATOR
+from dockyard.clock import SystemClock
 from dockyard.errors import ConflictError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.status import fetch_health

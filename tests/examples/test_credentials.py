@@ -9,7 +9,7 @@ import pytest
 from pydantic import BaseModel
 
 from dockyard import Action, UnavailableError
-from dockyard.runtime.failpoints import FAILPOINT_PATH
+from dockyard.process.failpoints import FAILPOINT_PATH
 from dockyard.testing.action_client import DO, ActionClient
 from dockyard.testing.running_system import RunningSystem, run_system
 from dockyard_cli.local.platform import LocalPlatform

@@ -16,7 +16,7 @@ from fastapi import FastAPI, Header, Request, Response
 from standardwebhooks import Webhook
 
 from dockyard import PendingError, RejectedError, Service
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.testing.running_system import run_system
 from dockyard_cli.cli import load_all_commands
 from dockyard_cli.system import System

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from dockyard.execution.barrier import (
+from dockyard.idempotency.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
+from dockyard.clock import Clock
 from dockyard.cluster.lease_store import Member, lease_lost_error
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import Clock
 
 LEASE_TTL_SECONDS = 4.0
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
 
-from dockyard.runtime.clock import Clock, SystemClock
+from dockyard.clock import Clock, SystemClock
 from dockyard.saga.log import (
     COMPENSATING,
     ENDED,

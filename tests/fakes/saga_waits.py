@@ -3,7 +3,7 @@
 from datetime import timedelta
 from typing import Any, NamedTuple, Self
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from dockyard.saga.definition import WaitActivity
 from dockyard.saga.log_entries import ConditionDecided, Ended, ForceClosed, Skipped, UndoDecided
 from dockyard.saga.step_invoker import ActivityAttempt

@@ -21,14 +21,14 @@ import trustme
 from aiohttp import web
 
 from dockyard import Service
+from dockyard.clock import SystemClock
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.http.client_errors import HttpInDoubtError, HttpNotDeliveredError
+from dockyard.request.metadata import RequestMetadata, use_request_metadata
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.resilience.http_client import ResilientHttpClient
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import RequestMetadata, use_request_metadata
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until

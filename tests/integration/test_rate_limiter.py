@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from redis.asyncio import Redis
 
+from dockyard.clock import SystemClock
 from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitPolicy, decide
 from dockyard.resilience.rate_limiter import LocalRateLimiter, RedisRateLimiter, open_rate_limiter
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.ports import free_port
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import asdict, dataclass
 from queue import SimpleQueue
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from tests.architecture.source_files import ROOT
 from tests.mutants.all_mutants import MUTANTS
 from tests.mutants.mutant import Mutant, StaleMutantError

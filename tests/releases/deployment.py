@@ -13,7 +13,7 @@ from pathlib import Path
 
 import httpx
 
-from dockyard.runtime.failpoints import FAILPOINT_PATH
+from dockyard.process.failpoints import FAILPOINT_PATH
 from dockyard.service import serve
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from dockyard.errors import RejectedError
-from dockyard.execution.barrier import (
+from dockyard.idempotency.barrier import (
     AlreadyCompensatedVerdict,
     BarrierClaimRequest,
     BarrierKey,

@@ -23,6 +23,7 @@ Outputs:
 
 from datetime import UTC, datetime
 
+from dockyard.admin.timeline_entries import to_events
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, Step, StepKind
 from dockyard.saga.log import LogRecord
@@ -50,7 +51,6 @@ from dockyard.saga.state_machine import (
     next_instructions,
     skippable_steps,
 )
-from dockyard.saga.timeline_entries import to_events
 from tests.unit.saga.step_builders import remote, step
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)

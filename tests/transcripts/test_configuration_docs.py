@@ -13,7 +13,7 @@ from pydantic.fields import FieldInfo
 
 from cart.service import CartSettings
 from dockyard.kafka.settings import KafkaSettings
-from dockyard.runtime.settings import ServiceSettings, Settings
+from dockyard.settings import ServiceSettings, Settings
 from dockyard_cli.console.settings import ConsoleSettings
 from order.service import OrderSettings
 from payment.service import PaymentSettings

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from dockyard import Transaction
-from dockyard.execution.signatures import check_handler, check_plain_function
+from dockyard.handlers.signatures import check_handler, check_plain_function
 
 
 async def handler(transaction: Transaction, order: int) -> None: ...

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from dockyard.clock import SystemClock
 from dockyard.db.postgres import connect
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres
 from dockyard_cli.local.child_process import server_user

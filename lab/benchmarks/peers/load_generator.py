@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
 
+from dockyard.clock import SystemClock
 from dockyard.db.postgres import connect
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.system import HOST
 from lab.benchmarks.peers.checkout_steps import CONFIRMED, DDL_BY_DATABASE, REJECTED, is_rejected
 from lab.load.http_client import HttpConnection, encode_post

@@ -5,5 +5,5 @@ from .findings import Finding as Finding
 from .findings import InFlight as InFlight
 from .findings import Violation as Violation
 from .findings import invariant as invariant
-from .runner import audit as audit
-from .runner import wait_until_settled as wait_until_settled
+from .scan import audit as audit
+from .scan import wait_until_settled as wait_until_settled

@@ -6,7 +6,7 @@ from sqlalchemy import text
 
 from dockyard.audit.databases import Databases
 from dockyard.audit.findings import AuditWarning, Checked, Finding, InFlight, Violation, invariant
-from dockyard.execution.postgres_barrier import may_be_purged_sql
+from dockyard.idempotency.postgres_barrier import may_be_purged_sql
 
 # A saga that has logged nothing for this long is stuck, for example because it keeps retrying one step.
 SAGA_IDLE_SECONDS_MAX = 600

@@ -6,7 +6,7 @@ from typing import Any
 from joserfc import jwt
 from joserfc.jwk import ECKey
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 
 ISSUER, AUDIENCE, ALGORITHM, TOKEN_TYPE = "urn:dockyard:development", "dockyard", "ES256", "at+jwt"
 LIFETIME_SECONDS = 8 * 3600

@@ -9,8 +9,8 @@ import grpc
 from dockyard.auth.grpc_rules import AccessRule
 from dockyard.auth.tokens import TokenVerifier, parse_bearer
 from dockyard.errors import PermissionDeniedError, UnauthenticatedError
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.settings import ServiceSettings, split_list
+from dockyard.request.caller import Caller
+from dockyard.settings import ServiceSettings, split_list
 
 ServicerContext = grpc.aio.ServicerContext[Any, Any]
 

@@ -1,8 +1,8 @@
 """Access to the caller of the current request, and the scopes of the framework's admin API."""
 
 from dockyard.errors import UnauthenticatedError
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.request_metadata import current_request
+from dockyard.request.caller import Caller
+from dockyard.request.metadata import current_request
 
 __all__ = ["OPERATOR", "OPERATOR_EVENTS", "OPERATOR_READ", "Caller", "current_caller"]
 

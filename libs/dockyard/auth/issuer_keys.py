@@ -10,12 +10,12 @@ import httpx
 from joserfc.errors import JoseError
 from joserfc.jwk import Key, import_key
 
+from dockyard.batching.single_flight import SingleFlight
+from dockyard.clock import Clock
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.http_responses import ACCEPTED_ENCODINGS, limit_body, no_cookies
-from dockyard.runtime.settings import AuthSettings
-from dockyard.runtime.single_flight import SingleFlight
-from dockyard.runtime.urls import is_secure_url, proxy_for
+from dockyard.network.http_responses import ACCEPTED_ENCODINGS, limit_body, no_cookies
+from dockyard.network.urls import is_secure_url, proxy_for
+from dockyard.settings import AuthSettings
 from dockyard.telemetry.logs import get_logger
 
 DISCOVERY_PATH = "/.well-known/openid-configuration"

@@ -14,8 +14,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from dockyard.auth.identity import OPERATOR, OPERATOR_READ
 from dockyard.auth.tokens import TokenVerifier, parse_bearer
 from dockyard.errors import UnauthenticatedError
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.request_metadata import current_request, set_request_metadata
+from dockyard.request.caller import Caller
+from dockyard.request.metadata import current_request, set_request_metadata
 
 # Keys of the ASGI scope: the service's application, the verified `Caller`, and functions that wait for its id.
 APP_KEY, CALLER_KEY, CALLER_HOOKS_KEY = "dockyard.app", "dockyard.caller", "dockyard.caller_hooks"

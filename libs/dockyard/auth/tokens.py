@@ -14,11 +14,11 @@ from joserfc.jwk import ECKey, Key
 
 from dockyard.auth import development
 from dockyard.auth.issuer_keys import open_issuer_keys
+from dockyard.clock import Clock
 from dockyard.errors import StartupError, UnauthenticatedError
-from dockyard.runtime.background_tasks import BackgroundTask
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.settings import AuthSettings, split_list
+from dockyard.process.background_tasks import BackgroundTask
+from dockyard.request.caller import Caller
+from dockyard.settings import AuthSettings, split_list
 from dockyard.telemetry.logs import get_logger
 from dockyard.validation import SUBJECT
 

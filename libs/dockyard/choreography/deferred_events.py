@@ -11,7 +11,7 @@ from sqlalchemy import text
 
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.db.connection import Connection
-from dockyard.execution.barrier import BarrierKey, Operation
+from dockyard.idempotency.barrier import BarrierKey, Operation
 
 # One row per command: a duplicate that arrives before the outcome adds no second event.
 INSERT_EVENTS = text(

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator
 
 from sqlalchemy import Double, bindparam, text
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection, Row
@@ -132,7 +132,7 @@ async def lock(connection: Connection, kind: str, transaction_id: str) -> Row | 
     return next(iter(await connection.execute(LOCK, {"id": transaction_id, "kind": kind})), None)
 
 
-def start_maintenance(context: ServiceContext) -> PurgeTask:
+def start_maintenance(context: FrameworkContext) -> PurgeTask:
     """Start the backlog metrics and the purge of ended choreographies, and return the latter."""
     settings = context.settings
     values = {"seconds": settings.transaction_history_retention_days * SECONDS_PER_DAY, "limit": BATCH_SIZE_MAX}

@@ -15,12 +15,12 @@ from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, select, 
 
 from dockyard.choreography import tracked_rows as sql
 from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, WAITING
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
 from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
-from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.handlers.signatures import check_handler, name_of
+from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.messaging.subscriptions import ReceivedEvent, SubscriptionHandler
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
@@ -28,7 +28,7 @@ from dockyard.payloads import Codec, codec_for, to_safe_text
 from dockyard.saga.log_entries import WAIT_TIMED_OUT
 from dockyard.saga.run import Failure, to_abort_failure
 from dockyard.telemetry.logs import get_logger
-from dockyard.timers.runner import declare_timers
+from dockyard.timers.firing import declare_timers
 from dockyard.timers.scheduler import Scheduler
 from dockyard.transaction import Transaction, must_be_awaited
 from dockyard.validation import KEYWORD, TRANSACTION_ID
@@ -232,7 +232,7 @@ class ChoreographyTracker:
         await _invoke_hook(self._on_close, tx, transaction_id, failure)
         self.end(tx, transaction_id, failure.code)
 
-    def _open(self, context: ServiceContext) -> None:
+    def open(self, context: FrameworkContext) -> None:
         """Start the deadlines, the metrics and the purge. The service calls this at startup."""
         if self._on_abort is None:
             raise StartupError(f"the choreography {self.kind} cannot be aborted: declare its `on_abort` hook")

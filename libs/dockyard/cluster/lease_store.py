@@ -16,7 +16,7 @@ LEASE_LOST = "lease-lost"
 class Member:
     """A replica that holds a lease, identified by its fencing token and its process name.
 
-    `process` is the result of `dockyard.runtime.process_liveness.current_process_name`.
+    `process` is the result of `dockyard.process.liveness.current_process_name`.
     """
 
     token: int

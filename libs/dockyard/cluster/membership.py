@@ -7,12 +7,12 @@ import asyncio
 from collections.abc import Collection
 from typing import NoReturn
 
+from dockyard.clock import Clock, random_fraction
 from dockyard.cluster.hash_ring import HashRing
 from dockyard.cluster.lease import Lease
 from dockyard.cluster.lease_store import LEASE_LOST, LeaseStore
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.runtime.clock import Clock, random_fraction
-from dockyard.runtime.process_liveness import current_process_name, has_exited
+from dockyard.process.liveness import current_process_name, has_exited
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 

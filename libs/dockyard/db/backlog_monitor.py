@@ -8,10 +8,10 @@ from contextlib import suppress
 
 from sqlalchemy import TextClause, text
 
+from dockyard.clock import Clock
 from dockyard.db.database import Database
 from dockyard.errors import UnavailableError
-from dockyard.runtime import lag_registry
-from dockyard.runtime.clock import Clock
+from dockyard.process import lag_registry
 from dockyard.telemetry import metrics
 
 POLL_INTERVAL_SECONDS = 5.0

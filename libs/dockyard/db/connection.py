@@ -11,13 +11,13 @@ from sqlalchemy import TextClause, event, exc
 from sqlalchemy.engine import ExecutionContext, RootTransaction
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
 
+from dockyard.clock import SystemClock
 from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
 from dockyard.db.session import IS_QUERY, HandlerSession
 from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import InDoubtError
-from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import metrics
 
 __all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]

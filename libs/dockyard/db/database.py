@@ -16,6 +16,7 @@ from sqlalchemy.exc import DisconnectionError
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.pool import ConnectionPoolEntry
 
+from dockyard.clock import SystemClock
 from dockyard.db import postgres, replication
 from dockyard.db.connection import Connection, Rows, Values, quote_literal
 from dockyard.db.errors import (
@@ -29,8 +30,7 @@ from dockyard.db.errors import (
 )
 from dockyard.db.transaction_guard import is_inside_transaction, refuse_inside_transaction
 from dockyard.errors import InDoubtError, UnavailableError, ceil_ms
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import current_request
+from dockyard.request.metadata import current_request
 from dockyard.telemetry import metrics
 
 # How much longer than a statement's timeout the client waits for a server or network that has stopped responding.

@@ -17,12 +17,12 @@ from alembic.script import Script
 from sqlalchemy import Connection, event, text
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
+from dockyard.clock import SystemClock
 from dockyard.db.errors import DEADLOCK, LOCK_TIMEOUT, sqlstate
 from dockyard.db.migration_history import History, SchemaMismatchError
 from dockyard.db.postgres import SEARCH_SERVICE_SCHEMA
 from dockyard.db.transaction_guard import TRANSACTION_END
 from dockyard.errors import StartupError
-from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import get_logger
 
 # Serialises the migrations of one database.

@@ -9,10 +9,10 @@ from collections.abc import Callable, Collection, Iterable
 
 from sqlalchemy import text
 
+from dockyard.clock import Clock, IdGenerator, fail_on_stray_cancellation
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import Clock, IdGenerator, fail_on_stray_cancellation
 from dockyard.telemetry.logs import get_logger
 
 NOTIFY = text("SELECT pg_notify(:channel, words) FROM unnest(:messages) AS message (words)").bindparams(

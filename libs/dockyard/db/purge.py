@@ -11,10 +11,10 @@ from contextlib import aclosing
 
 from sqlalchemy import TextClause
 
+from dockyard.clock import Clock, min_id_at
 from dockyard.db.database import Database
-from dockyard.runtime import lag_registry
-from dockyard.runtime.background_tasks import retry_forever
-from dockyard.runtime.clock import Clock, min_id_at
+from dockyard.process import lag_registry
+from dockyard.process.background_tasks import retry_forever
 from dockyard.telemetry import metrics
 
 # Records per transaction, which takes the server about ten milliseconds.

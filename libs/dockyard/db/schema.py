@@ -19,6 +19,7 @@ import asyncpg
 from sqlalchemy import Connection, MetaData, NullPool, text
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
+from dockyard.clock import SystemClock
 from dockyard.db import framework_schema, migration_generator, postgres, roles
 from dockyard.db.database import Database
 from dockyard.db.errors import translate_errors
@@ -32,7 +33,6 @@ from dockyard.db.migration_runner import (
     acquire_migration_lock,
 )
 from dockyard.errors import StartupError
-from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import get_logger
 
 T = TypeVar("T")

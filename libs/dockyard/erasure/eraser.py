@@ -7,7 +7,8 @@ from functools import partial
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import open_unit
 from dockyard.db.connection import Connection
 from dockyard.erasure import older_data, work_tables
 from dockyard.erasure.contract import ErasureRequest, ErasureResult
@@ -17,10 +18,10 @@ from dockyard.eventsourcing.loading import restore
 from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
 from dockyard.eventsourcing.store import PostgresEventStore
 from dockyard.eventsourcing.watching import RECENT_SECONDS
-from dockyard.execution.signatures import name_of
-from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.handlers.signatures import name_of
+from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.personal_data import marked_fields, marked_keys
-from dockyard.runtime.failpoints import failpoint
+from dockyard.process.failpoints import failpoint
 from dockyard.telemetry.logs import get_logger
 from dockyard.timers.scheduler import KIND_PREFIX
 from dockyard.transaction import Transaction
@@ -119,7 +120,7 @@ class StoredTypes:
 class Eraser:
     """The implementation of `erase_action` in a running service. `function` overwrites the service's own copies."""
 
-    def __init__(self, context: ServiceContext, types: StoredTypes, function: ErasureFunction | None) -> None:
+    def __init__(self, context: FrameworkContext, types: StoredTypes, function: ErasureFunction | None) -> None:
         self._context = context
         self._database = context.database
         self._types = types
@@ -139,7 +140,7 @@ class Eraser:
         await self._wait_for_readers(request.subject)
         # A handler that had read the data may have passed it on meanwhile.
         await self._erase_unfinished_work(request.subject)
-        async with self._context.unit() as unit:
+        async with open_unit(self._context) as unit:
             await self._erase_copies(Transaction(unit, request.subject), request)
             plain_events = await unit.connection.scalar(COUNT_PLAIN_EVENTS, subject)
         failpoint(after_function)

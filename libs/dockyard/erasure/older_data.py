@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing.events import EventCodec
@@ -127,7 +127,7 @@ async def search_sagas(connection: Connection, fields: Mapping[str, Sequence[str
     return bool(count == SAGAS_PER_PAGE)
 
 
-async def restart_saga_search(context: ServiceContext) -> None:
+async def restart_saga_search(context: FrameworkContext) -> None:
     """Forget the searched sagas at startup. An earlier release may have added unmarked ones, with any id."""
     await context.database.execute_write(FORGET_SAGA_PROGRESS, {})
 

@@ -8,13 +8,13 @@ from pydantic import Field
 
 from dockyard.auth.identity import current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
 from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS, RebuildProgress
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
-from dockyard.runtime.request_metadata import callers_key
+from dockyard.request.metadata import callers_key
 from dockyard.telemetry.logs import get_logger
 
 log = get_logger(__name__)
@@ -51,7 +51,7 @@ class RebuildProgressOut(_ProgressOut):
 class ProjectionAdmin:
     """The operators' API for the projections of one service."""
 
-    def __init__(self, get_context: Callable[[], ServiceContext]) -> None:
+    def __init__(self, get_context: Callable[[], FrameworkContext]) -> None:
         self._get_context = get_context
         self._projections: dict[str, Projection] = {}
 

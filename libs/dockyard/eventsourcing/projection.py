@@ -8,7 +8,7 @@ from typing import Any
 from sqlalchemy import BigInteger, ColumnElement, Table, column, exists, func, select, table
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Connection
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import UnavailableError, check_timeout
@@ -19,8 +19,8 @@ from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.eventsourcing.tracking import Listeners
-from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import Invocation, Watchdog
+from dockyard.handlers.signatures import check_handler, name_of
+from dockyard.handlers.watchdog import Invocation, Watchdog
 from dockyard.jobs.suspects import Suspects
 
 EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
@@ -54,7 +54,7 @@ class Projection:
         tables: Sequence[Any],
         function: Callable[..., Awaitable[None]],
         applier: Applier,
-        get_context: Callable[[], ServiceContext],
+        get_context: Callable[[], FrameworkContext],
     ) -> None:
         if not NAME_PATTERN.fullmatch(name):
             raise ValueError(f"a projection's name must match {NAME_PATTERN.pattern}, not {name!r}")
@@ -124,14 +124,14 @@ class Projection:
         rebuilder = ProjectionRebuilder(url, self.name, self._classes, names, self._apply, context.clock)
         return await rebuilder.resume(key)
 
-    def open(self, context: ServiceContext) -> None:
+    def open(self, context: FrameworkContext) -> None:
         """Start the projector. The service calls this at startup."""
         projector = context.get(self._create_projector)
         context.add_task(projector.run)
         for cls in self._classes.values():
             context.get(Listeners).on_commit.setdefault(cls, []).append(lambda _: projector.wake())
 
-    def _create_projector(self, context: ServiceContext) -> Projector:
+    def _create_projector(self, context: FrameworkContext) -> Projector:
         return Projector(
             context.database,
             self.name,

@@ -22,7 +22,7 @@ from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEv
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.payloads import describe_exception, to_safe_text
-from dockyard.runtime.failpoints import declare_failpoints, failpoint
+from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
 
 # One transaction applies at most this many events.

@@ -8,6 +8,7 @@ docs/patterns/cqrs.md.
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 
+from dockyard.clock import Clock, fail_on_stray_cancellation, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
@@ -15,8 +16,7 @@ from dockyard.eventsourcing.position import START_POSITION, invalid_position_err
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.jobs.suspects import AttemptGuard
-from dockyard.runtime import lag_registry, progress
-from dockyard.runtime.clock import Clock, fail_on_stray_cancellation, wait_for_event
+from dockyard.process import lag_registry, progress
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import batch_context, restore_context, start_child_span, use_context

@@ -28,14 +28,14 @@ from asyncpg import (
 )
 from sqlalchemy import Double, bindparam, event, text
 
+from dockyard.clock import Clock
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.projection_updater import LIVE_PREFIX, ProjectionHandler, ProjectionUpdater, with_prefix
 from dockyard.eventsourcing.store import StoredEvent
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import declare_failpoints, failpoint
+from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
 
 # `run_rebuild_step` puts this before the name that it gets.

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing import tracking
@@ -30,7 +30,7 @@ class Repository(Generic[A]):
     change one, use `tx.load`. To search or list aggregates, use a `Projection`.
     """
 
-    def __init__(self, cls: type[A], get_context: Callable[[], ServiceContext]) -> None:
+    def __init__(self, cls: type[A], get_context: Callable[[], FrameworkContext]) -> None:
         self._cls = cls
         self._get_context = get_context
         self._listeners: list[tracking.EventListener] = []
@@ -125,14 +125,14 @@ class Repository(Generic[A]):
         self._listeners.append(listener)
         return listener
 
-    def open(self, context: ServiceContext) -> None:
+    def open(self, context: FrameworkContext) -> None:
         """Register the listeners. The service calls this at startup."""
         listeners, watcher = context.get(tracking.Listeners), context.get(self._create_watcher)
         listeners.on_event[self._cls] = self._listeners
         listeners.on_commit.setdefault(self._cls, []).append(watcher.on_commit)
         listeners.on_damaged_commit[self._cls] = watcher.reload
 
-    def _create_watcher(self, context: ServiceContext) -> AggregateWatcher[A]:
+    def _create_watcher(self, context: FrameworkContext) -> AggregateWatcher[A]:
         return AggregateWatcher(context, self._cls, self.get)
 
     async def _get_as_of(self, aggregate_id: str, version: int | None, time: datetime | None) -> A:

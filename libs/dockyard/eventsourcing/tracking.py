@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import ConflictError, DockyardError, NotFoundError, UnavailableError
 from dockyard.eventsourcing.aggregate import (
     Aggregate,
@@ -40,7 +40,7 @@ log = get_logger(__name__)
 class Listeners:
     """The functions that react to changed aggregates in a running service, by aggregate class."""
 
-    def __init__(self, _context: ServiceContext) -> None:
+    def __init__(self, _context: FrameworkContext) -> None:
         self.on_event: dict[type[Aggregate], Sequence[EventListener]] = {}
         self.on_commit: dict[type[Aggregate], list[CommitListener]] = {}
         # Receives the id of an aggregate that has committed events, but whose object is damaged.
@@ -209,7 +209,7 @@ async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Pen
     unit.after_commit(partial(_on_commit, unit.context, cls, [(c.aggregate, c.aggregate.version) for c in changes]))
 
 
-def _on_commit(context: ServiceContext, cls: type[Aggregate], written: Sequence[tuple[Aggregate, int]]) -> None:
+def _on_commit(context: FrameworkContext, cls: type[Aggregate], written: Sequence[tuple[Aggregate, int]]) -> None:
     listeners = context.get(Listeners)
     for aggregate, _ in written:
         make_read_only(aggregate)

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Generic, TypeVar
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.watcher import Watcher
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.watcher import Watcher
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.loading import load_aggregates
@@ -25,7 +25,7 @@ RELOAD_TIMEOUT_SECONDS = 1.0
 class AggregateWatcher(Generic[A]):
     """The requests that wait for aggregates of one class, and the newest known states of recently changed ones."""
 
-    def __init__(self, context: ServiceContext, cls: type[A], get: Callable[[str], Awaitable[A]]) -> None:
+    def __init__(self, context: FrameworkContext, cls: type[A], get: Callable[[str], Awaitable[A]]) -> None:
         self._database = context.database
         self._cls = cls
         self._get = get

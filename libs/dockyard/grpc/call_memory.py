@@ -11,8 +11,8 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from dockyard.errors import InDoubtError, InvalidRequestError, UnavailableError
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.memory_budget import (
+from dockyard.request.caller import Caller
+from dockyard.request.memory_budget import (
     HEADER_OVERHEAD_BYTES,
     LARGE_REQUEST_BYTES,
     MIB,

@@ -13,9 +13,9 @@ from dockyard.grpc import server as grpc_server
 from dockyard.grpc.errors import from_rpc_error
 from dockyard.grpc.reloading_tls_channel import ReloadingTlsChannel
 from dockyard.grpc.server import MESSAGE_BYTES_MAX, keepalive_options
-from dockyard.runtime.certificates import CertificateStore
-from dockyard.runtime.request_metadata import current_request
-from dockyard.runtime.urls import GRPC_NO_PROXY
+from dockyard.network.certificates import CertificateStore
+from dockyard.network.urls import GRPC_NO_PROXY
+from dockyard.request.metadata import current_request
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import child_span
 

@@ -6,8 +6,8 @@ from typing import Any, Self
 
 import grpc
 
-from dockyard.runtime.certificates import CertificateStore
-from dockyard.runtime.sockets import channel_credentials
+from dockyard.network.certificates import CertificateStore
+from dockyard.network.sockets import channel_credentials
 
 # The time for which a replaced channel stays open. It exceeds the duration of any call.
 OLD_CHANNEL_GRACE_SECONDS = 90.0

@@ -16,15 +16,16 @@ from msgspec.structs import replace
 from opentelemetry import propagate, trace
 from opentelemetry.trace import SpanKind
 
+from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError, ceil_ms, get_retry_after
 from dockyard.grpc.call_memory import CallMemory, GrpcMemoryLimiter, ServicerContext, wrap_deserializer, wrap_serializer
 from dockyard.grpc.errors import to_rich_status, to_status_code
 from dockyard.grpc.standard_services import HEALTH_CHECKS, V1, V1ALPHA, HealthServicer, enable_reflection
 from dockyard.grpc.stream_limits import CallAdmitter, GrpcStreamLimiter
 from dockyard.grpc.validation import validate_message
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import (
+from dockyard.network.sockets import GrpcServerConnectionOptions
+from dockyard.request.caller import Caller
+from dockyard.request.metadata import (
     Priority,
     RequestMetadata,
     current_request,
@@ -32,7 +33,6 @@ from dockyard.runtime.request_metadata import (
     set_request_metadata,
     use_request_metadata,
 )
-from dockyard.runtime.sockets import GrpcServerConnectionOptions
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import (

@@ -12,7 +12,7 @@ import grpc
 from dockyard.errors import DockyardError, InvalidRequestError, OverloadedError
 from dockyard.grpc.call_memory import CallMemory, ServicerContext
 from dockyard.grpc.validation import validate_message
-from dockyard.runtime.request_metadata import current_request
+from dockyard.request.metadata import current_request
 
 # Health watches and reflection need one stream each. A stream holds memory for as long as the client keeps it open.
 # The limit applies to each caller of a connection, because a gateway sends the calls of many users over one.

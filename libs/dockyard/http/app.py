@@ -32,6 +32,7 @@ from dockyard.auth.routes import (
     identifies_caller,
     record_callers_of_overrides,
 )
+from dockyard.clock import SystemClock
 from dockyard.db.errors import describe_unstorable_value
 from dockyard.errors import DockyardError, StartupError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
@@ -48,10 +49,9 @@ from dockyard.http.problem_details import (
     on_validation_error,
     problem_response,
 )
-from dockyard.runtime import lag_registry, progress
-from dockyard.runtime.caller import ClientKey
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import (
+from dockyard.process import lag_registry, progress
+from dockyard.request.caller import ClientKey
+from dockyard.request.metadata import (
     BACKGROUND_METADATA,
     PRIORITY_HEADER,
     REQUEST_METADATA_EXTENSION,

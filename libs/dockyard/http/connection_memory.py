@@ -10,8 +10,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol, cast
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.memory_budget import (
+from dockyard.clock import SystemClock
+from dockyard.request.memory_budget import (
     HEADER_OVERHEAD_BYTES,
     LARGE_REQUEST_BYTES,
     REQUEST_OVERHEAD_BYTES,

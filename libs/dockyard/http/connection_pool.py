@@ -16,7 +16,7 @@ import yarl
 
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.http.client_errors import to_http_error
-from dockyard.runtime.http_responses import limit_body
+from dockyard.network.http_responses import limit_body
 
 IDLE_TIMEOUT_SECONDS = 30.0
 # httpx's own transport reads 100 KiB of response headers. aiohttp can only limit their number and the size of each.

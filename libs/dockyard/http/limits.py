@@ -17,8 +17,8 @@ from dockyard.http.connection_memory import CONNECTION_KEY, MeteredConnection
 from dockyard.http.json_bodies import may_be_json
 from dockyard.http.matched_route import is_probe
 from dockyard.http.problem_details import BODY_TOO_LARGE, problem_response, to_problem_response
-from dockyard.runtime.memory_budget import MIB, MemoryBudget, Reservation
-from dockyard.runtime.request_metadata import REQUEST_METADATA_EXTENSION, ClientDisconnectFlag, RequestMetadata
+from dockyard.request.memory_budget import MIB, MemoryBudget, Reservation
+from dockyard.request.metadata import REQUEST_METADATA_EXTENSION, ClientDisconnectFlag, RequestMetadata
 from dockyard.telemetry import metrics
 
 # The request target and all headers together. A browser sends at most 8 KiB of cookies.

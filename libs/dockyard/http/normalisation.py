@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.http.matched_route import route_path
-from dockyard.runtime.request_metadata import BACKGROUND_METADATA, current_request, set_request_metadata
+from dockyard.request.metadata import BACKGROUND_METADATA, current_request, set_request_metadata
 
 # FastAPI's `Header()` reads only the first line of a repeated header. Two different idempotency keys, once combined,
 # are not a valid key.

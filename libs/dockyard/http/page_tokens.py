@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from dockyard.errors import InvalidRequestError
-from dockyard.runtime.request_metadata import current_request
+from dockyard.request.metadata import current_request
 from dockyard.validation import PAGE_TOKEN, TRANSACTION_ID
 
 _URL_SAFE_BASE64 = re.compile(r"[A-Za-z0-9_-]+")

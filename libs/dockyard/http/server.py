@@ -22,9 +22,9 @@ from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES, RequestLimits
 from dockyard.http.matched_route import is_probe
 from dockyard.http.problem_details import problem_response
 from dockyard.http.websockets import MeteredWebSocket, WebSocketLimitsMiddleware
-from dockyard.runtime.certificates import CertificateStore
-from dockyard.runtime.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
-from dockyard.runtime.sockets import HTTP_BACKLOG
+from dockyard.network.certificates import CertificateStore
+from dockyard.network.sockets import HTTP_BACKLOG
+from dockyard.request.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
 from dockyard.telemetry import metrics
 
 # Longer than the 60 seconds of common load balancers, so that they close an idle connection first.

@@ -12,11 +12,11 @@ from uvicorn.config import WS_PROTOCOLS
 from uvicorn.importer import import_from_string
 
 from dockyard.auth.routes import CALLER_KEY
+from dockyard.clock import SystemClock
 from dockyard.errors import OverloadedError
 from dockyard.http.connection_memory import CONNECTION_KEY, CONNECTION_OVERHEAD_BYTES, HttpConnectionLimiter
 from dockyard.http.problem_details import problem_response, to_problem_response
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.memory_budget import (
+from dockyard.request.memory_budget import (
     HEADER_OVERHEAD_BYTES,
     LARGE_REQUEST_BYTES,
     REQUEST_OVERHEAD_BYTES,

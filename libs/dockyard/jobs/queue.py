@@ -17,7 +17,8 @@ import httpx
 import msgspec
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.clock import wait_for_event
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import bigint_arrays, boolean_arrays, double_arrays, integer_arrays, text_arrays
 from dockyard.errors import (
@@ -47,9 +48,8 @@ from dockyard.jobs.retry_rule import (
 from dockyard.jobs.suspects import Suspects
 from dockyard.jobs.table import IDENTITY_PARAMETERS, IS_CURRENT_SQL, RUNNING_LOCK_SQL, Job, JobSupersededError
 from dockyard.payloads import describe_exception, to_safe_text
+from dockyard.process.background_tasks import retry_forever
 from dockyard.resilience.failure_classification import as_transient, describe_without_text, requested_wait_seconds
-from dockyard.runtime.background_tasks import retry_forever
-from dockyard.runtime.clock import wait_for_event
 from dockyard.telemetry.logs import get_logger
 
 FAILURES_MAX = 5
@@ -209,7 +209,7 @@ class _FailedJob:
 class JobQueue:
     """One replica's worker. Get it with `context.get(JobQueue)`, for the first time at startup."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._context = context
         self._clock = context.clock
         self._kinds: dict[str, _KindState] = {}

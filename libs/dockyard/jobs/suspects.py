@@ -12,13 +12,13 @@ from functools import partial
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.batching.batcher import Batcher
+from dockyard.clock import wait_for_event
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.jobs.retry_rule import INTERRUPTIONS_MAX, SUSPECT_INTERRUPTIONS, InterruptedTooOftenError
-from dockyard.runtime.background_tasks import retry_forever
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import wait_for_event
+from dockyard.process.background_tasks import retry_forever
 
 IDLE_SECONDS = 60.0
 QUEUE_SIZE_MAX = 100_000
@@ -46,7 +46,7 @@ class Suspects:
         turn: Held while a suspect of any kind runs, so that another suspect is not blamed for its crash.
     """
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self.turn = asyncio.Lock()
         self._database = context.reserved_database
         self._first_attempts = Batcher("first attempts", self._begin_first, queue_size_max=QUEUE_SIZE_MAX)

@@ -13,7 +13,7 @@ import msgspec
 from sqlalchemy import bindparam, text
 from sqlalchemy.dialects.postgresql import ARRAY, INTERVAL
 
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, integer_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
 from dockyard.payloads import to_safe_text

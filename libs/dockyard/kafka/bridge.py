@@ -6,9 +6,9 @@ from collections.abc import Callable
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import StartupError, check_timeout
-from dockyard.execution.signatures import check_handler
+from dockyard.handlers.signatures import check_handler
 from dockyard.kafka.importer import Importer, ImportHandler, MessageHandler
 from dockyard.kafka.records import ANY_TYPE, to_record
 from dockyard.kafka.settings import KafkaSettings
@@ -16,8 +16,8 @@ from dockyard.messaging.external_subscriber import Delivery
 from dockyard.messaging.topics import Topic
 from dockyard.payloads import codec_for
 from dockyard.personal_data import find_marks
-from dockyard.runtime.settings import load_settings
 from dockyard.service.service import Service
+from dockyard.settings import load_settings
 
 if TYPE_CHECKING:
     from dockyard.kafka.client import KafkaWriter
@@ -34,7 +34,7 @@ class KafkaBridge:
     def __init__(self, service: Service[Any], settings: KafkaSettings | None = None) -> None:
         self._service = service
         self._settings = service.resource(lambda _: settings or load_settings(KafkaSettings))
-        service.resource(self._start)
+        service.registry.add_resource(self._start)
         self._imports: dict[str, dict[str, ImportHandler]] = {}
         self._writer: Callable[[], KafkaWriter] | None = None
 
@@ -57,7 +57,7 @@ class KafkaBridge:
         returned = convert and inspect.signature(convert, eval_str=True).return_annotation
         for exported in [returned] if convert else [event_type, *more_types]:
             _refuse_personal_data(exported)
-        writer = self._writer = self._writer or self._service.resource(self._open_writer)
+        writer = self._writer = self._writer or self._service.registry.add_resource(self._open_writer)
         # The handler must not leave events out itself: whenever it returns, Kafka counts as available.
         when = (lambda event: convert(event) is not None) if convert else None
 
@@ -98,17 +98,17 @@ class KafkaBridge:
             check_handler(function, "tx", "message")
             handlers = self._imports.setdefault(_check_name(topic), {})
             stored_type = f"kafka/{topic}:{event_type}"
-            if stored_type in self._service.imported_types or not event_type:
+            if stored_type in self._service.registry.imported_types or not event_type:
                 raise ValueError(f"each handler of the Kafka topic {topic} needs an `event_type` of its own")
             if any(other.skip_existing != skip_existing for other in handlers.values()):
                 raise ValueError(f"all handlers of the Kafka topic {topic} need the same `skip_existing`")
             handlers[event_type] = ImportHandler(function, codec_for(value_type), skip_existing, timeout_seconds)
-            self._service.imported_types[stored_type] = value_type
+            self._service.registry.imported_types[stored_type] = value_type
             return function
 
         return register
 
-    def _start(self, context: ServiceContext) -> None:
+    def _start(self, context: FrameworkContext) -> None:
         if find_spec("confluent_kafka") is None:
             raise StartupError("the Kafka bridge needs a client library: install the extra `dockyard[kafka]`")
         from dockyard.kafka.client import KafkaReader, check_settings  # noqa: PLC0415  (tools work without the extra)
@@ -117,7 +117,7 @@ class KafkaBridge:
         for topic, handlers in self._imports.items():
             context.add_task(KafkaReader(self._settings(), Importer(context, topic, handlers), context.clock).run)
 
-    def _open_writer(self, context: ServiceContext) -> "KafkaWriter":
+    def _open_writer(self, context: FrameworkContext) -> "KafkaWriter":
         from dockyard.kafka.client import KafkaWriter  # noqa: PLC0415  (as in `_start`)
 
         return KafkaWriter(self._settings(), context)

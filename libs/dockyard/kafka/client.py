@@ -18,15 +18,15 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, OffsetSpec, TopicDescription
 from confluent_kafka.aio import AIOConsumer
 
-from dockyard.core.context import ServiceContext
+from dockyard.clock import Clock
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InDoubtError, RejectedError, StartupError, UnavailableError
 from dockyard.kafka.importer import Importer
 from dockyard.kafka.records import KafkaRecord
 from dockyard.kafka.settings import KafkaSettings, client_config
 from dockyard.messaging.inbox import AlreadyConsumedError
-from dockyard.runtime import lag_registry
-from dockyard.runtime.background_tasks import retry_forever
-from dockyard.runtime.clock import Clock
+from dockyard.process import lag_registry
+from dockyard.process.background_tasks import retry_forever
 from dockyard.telemetry.logs import get_logger
 
 POLL_SECONDS = 1.0
@@ -89,7 +89,7 @@ def check_settings(settings: KafkaSettings) -> None:
 class KafkaWriter:
     """A producer whose `send` waits until all in-sync replicas have the record."""
 
-    def __init__(self, settings: KafkaSettings, context: ServiceContext) -> None:
+    def __init__(self, settings: KafkaSettings, context: FrameworkContext) -> None:
         self._config = _config(settings) | PRODUCER_CONFIG
         self._producer = Producer(self._config)
         self._clock = context.clock

@@ -14,14 +14,17 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.commands.command_handler import key_claim_request
+from dockyard.commands.key_purge import start_key_purge
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.errors import InvalidRequestError, UnavailableError, UnknownContractError
-from dockyard.execution.barrier import FirstAttemptVerdict
-from dockyard.execution.fingerprints import Fingerprint
-from dockyard.execution.signatures import name_of
-from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.handlers.signatures import name_of
+from dockyard.handlers.watchdog import Invocation, run_handler
+from dockyard.idempotency.barrier import FirstAttemptVerdict
+from dockyard.idempotency.fingerprints import Fingerprint
+from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.jobs.retry_rule import InterruptedTooOftenError
 from dockyard.jobs.suspects import UNGUARDED, Suspects
 from dockyard.kafka.records import ANY_TYPE, PROBLEM, KafkaMessage, KafkaRecord, to_delivery, to_message
@@ -29,8 +32,6 @@ from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
 from dockyard.messaging.retry_queue import AfterCommit, RetryQueue
 from dockyard.messaging.tracing import process_spans
-from dockyard.participant.commands import key_claim_request
-from dockyard.participant.retention import start_key_purge
 from dockyard.payloads import Codec, describe_exception
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
@@ -64,7 +65,7 @@ class Importer:
     loaded or written last. That fences a partition's former owner.
     """
 
-    def __init__(self, context: ServiceContext, topic: str, handlers: Mapping[str, ImportHandler]) -> None:
+    def __init__(self, context: FrameworkContext, topic: str, handlers: Mapping[str, ImportHandler]) -> None:
         self.topic = topic
         self.group = f"{context.name}-from-{topic}"
         self.skip_existing = any(handler.skip_existing for handler in handlers.values())
@@ -198,7 +199,7 @@ class Importer:
             return False
         identity = msgspec.json.encode([self.group, delivery.source, delivery.id, delivery.type, delivery.data])
         request = key_claim_request(hashlib.sha256(identity).hexdigest(), "kafka-import", Fingerprint())
-        (verdict,) = await self._context.safeguards.barrier(connection).claim([request])
+        (verdict,) = await self._context.safeguards.get(PostgresBarrier)(connection).claim([request])
         return not isinstance(verdict, FirstAttemptVerdict)
 
 

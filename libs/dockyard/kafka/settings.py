@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import Field, ValidationInfo, field_validator
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.runtime.settings import Settings
+from dockyard.settings import Settings
 
 
 class KafkaSettings(Settings):

@@ -18,7 +18,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from dockyard.core.context import ServiceContext
+from dockyard.clock import Clock
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Connection
 from dockyard.db.errors import translate_errors
 from dockyard.jobs.table import append_jobs
@@ -30,9 +31,8 @@ from dockyard.messaging.retry_queue import AfterCommit, MessageHandler, RetryQue
 from dockyard.messaging.topics import Topic, subscribed_streams, topic_of
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import describe_exception
-from dockyard.runtime.background_tasks import retry_forever
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import declare_failpoints, failpoint
+from dockyard.process.background_tasks import retry_forever
+from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 
@@ -95,7 +95,7 @@ class Consumer:
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
         self,
-        context: ServiceContext,
+        context: FrameworkContext,
         broker: BrokerSubscriber,
         topic: Topic,
         subscriber: str,

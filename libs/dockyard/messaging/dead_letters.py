@@ -16,7 +16,7 @@ from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
 
 from dockyard.auth.identity import current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Connection
 from dockyard.errors import ConflictError, InvalidRequestError, NotFoundError
 from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute
@@ -204,7 +204,7 @@ async def record_action(
     return DeadLetterAuditEntryOut.model_validate(rows[0])
 
 
-def dead_letter_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
+def dead_letter_router(get_context: Callable[[], FrameworkContext]) -> APIRouter:
     """Create the admin routes under `/v1/messages` that list, retry and skip dead letters."""
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute)
 

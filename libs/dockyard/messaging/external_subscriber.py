@@ -13,10 +13,10 @@ from typing import Any
 
 from opentelemetry.context import Context
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError, check_timeout
-from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import CLEAN_UP_SECONDS, Invocation, run_handler
+from dockyard.handlers.signatures import check_handler, name_of
+from dockyard.handlers.watchdog import CLEAN_UP_SECONDS, Invocation, run_handler
 from dockyard.jobs.queue import JobKind, JobQueue
 from dockyard.jobs.table import Job
 from dockyard.messaging.event_envelopes import DeliveredEvent
@@ -24,7 +24,7 @@ from dockyard.messaging.retry_queue import from_job
 from dockyard.messaging.subscriptions import EventSelector, KnownTypes
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import fill_defaults
-from dockyard.runtime.failpoints import declare_failpoints, failpoint
+from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import parse_trace_id, restore_context, use_context
 
@@ -94,7 +94,7 @@ class ExternalSubscriber:
     its original directly, unless a call is still running when its lease ends.
     """
 
-    def __init__(self, context: ServiceContext, subscription: ExternalSubscription) -> None:
+    def __init__(self, context: FrameworkContext, subscription: ExternalSubscription) -> None:
         self.group = subscription.group
         self._context = context
         self._subscription = subscription

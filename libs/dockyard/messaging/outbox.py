@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
 from dockyard.messaging.broker import BrokerPublisher
@@ -72,7 +72,7 @@ def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[o
 class Publisher:
     """The writer of a service's events to its outbox, behind `Transaction.publish`. It then wakes the relay."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._context = context
         self._topics: Collection[Topic] = ()
         self._relay: OutboxRelay | None = None
@@ -81,7 +81,7 @@ class Publisher:
         """Accept events for the given topics, and start the relay. Without a broker, events stay in the outbox."""
         context, self._topics = self._context, topics
         if topics and broker is not None:
-            self._relay = context.safeguards.relay(
+            self._relay = context.safeguards.get(OutboxRelay)(
                 context.database,
                 broker,
                 context.name,

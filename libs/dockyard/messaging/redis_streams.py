@@ -19,7 +19,7 @@ from dockyard.errors import StartupError, UnavailableError
 from dockyard.messaging.broker import NO_SHIFT, BrokerStreamInfo, NumberShift
 from dockyard.messaging.event_envelopes import KEY_BYTES_MAX, DeliveredEvent, OutgoingEvent
 from dockyard.messaging.topics import publisher_of, topic_of
-from dockyard.runtime.redis_client import check_server, describe_server, is_misconfiguration, open_redis
+from dockyard.network.redis_client import check_server, describe_server, is_misconfiguration, open_redis
 from dockyard.telemetry.logs import get_logger
 
 # Shorter than the client's timeout, which also applies to blocking reads.

@@ -7,10 +7,10 @@ message, or one that waits for a lock, therefore blocks only its own subject. Se
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
-from dockyard.execution.executor import Executor
+from dockyard.handlers.executor import Executor
 from dockyard.jobs.queue import FAILURES_MAX, JobKind, JobQueue
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.table import Job, JobSupersededError, NewJob, append_jobs, begin_jobs, find_used_keys, finish_jobs
@@ -38,7 +38,7 @@ class RetryQueue:
             and if each waited for the lock separately their requests could time out.
     """
 
-    def __init__(self, context: ServiceContext, group: str, apply: MessageHandler, *, is_grouped: bool) -> None:
+    def __init__(self, context: FrameworkContext, group: str, apply: MessageHandler, *, is_grouped: bool) -> None:
         self.kind = f"event:{group}"
         self._apply = apply
         self._jobs = context.get(JobQueue)

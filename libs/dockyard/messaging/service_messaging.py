@@ -2,10 +2,11 @@
 
 from collections.abc import Mapping, Sequence
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription
+from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
@@ -63,7 +64,7 @@ class ServiceMessaging:
         if any(known.name == topic.name and known is not topic for known in (*self.published, *self.subscriptions)):
             raise ValueError(f"topic {topic.name!r} is declared twice; declare it once and import it")
 
-    async def start(self, context: ServiceContext) -> None:
+    async def start(self, context: FrameworkContext) -> None:
         """Start the relay and one consumer per subscribed topic. A service without topics does not connect to Redis.
 
         Raises:
@@ -95,7 +96,7 @@ class ServiceMessaging:
                 context.clock,
                 accepts=dispatcher.accepts,
                 is_grouped=_is_grouped(topic, subscriptions),
-                inbox_factory=context.safeguards.inbox,
+                inbox_factory=context.safeguards.get(Inbox),
                 external=external,
             )
             context.add_task(consumer.run)
@@ -115,12 +116,12 @@ def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:
 
 
 async def _open_broker(
-    context: ServiceContext, groups_by_stream: Mapping[str, Sequence[str]]
+    context: FrameworkContext, groups_by_stream: Mapping[str, Sequence[str]]
 ) -> RedisStreamsBroker | None:
     if not context.settings.redis_url:
         log.warning("messaging is off because redis_url is not set: events stay in the outbox, and none are consumed")
         return None
     broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace)
-    context.exit_stack.push_async_callback(broker.close)
+    context.lifecycle.exit_stack.push_async_callback(broker.close)
     await broker.check(context.name, groups_by_stream)
     return broker

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.errors import UnknownContractError, check_timeout
-from dockyard.execution.signatures import check_handler, name_of
-from dockyard.execution.watchdog import Invocation, run_handler
+from dockyard.handlers.signatures import check_handler, name_of
+from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import AfterCommit
 from dockyard.messaging.topics import Topic
@@ -158,7 +158,7 @@ async def _run(unit: UnitOfWork, invocation: Invocation[None]) -> None:
 class EventDispatcher:
     """The message handler of one consumer group, which runs the subscriptions to a topic in one unit of work."""
 
-    def __init__(self, context: ServiceContext, topic: Topic, subscriptions: Sequence[Subscription]) -> None:
+    def __init__(self, context: FrameworkContext, topic: Topic, subscriptions: Sequence[Subscription]) -> None:
         self._context = context
         self._subscriptions = subscriptions
         self._known_types = KnownTypes(topic)

@@ -39,9 +39,6 @@ have no effect outside its transaction. For a hot row, see `group_commit` in `Se
 step has its own prepared transaction, so two steps of one distributed transaction must not lock the same row.
 
 An action that must call an outside system is declared with `Service.external_action`. See `ExternalActionHandler`.
-
-`Service.command` gives the service's own endpoints the same guarantees, keyed by the client's
-`Idempotency-Key`. See `CommandHandler`.
 """
 
 import lazy_loader

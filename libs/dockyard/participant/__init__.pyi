@@ -1,3 +1,1 @@
-from .commands import CommandHandler as CommandHandler
-from .commands import CommandResult as CommandResult
 from .external.functions import ManualActionRequiredError as ManualActionRequiredError

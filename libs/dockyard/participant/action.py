@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, overload
 
 from dockyard.errors import check_timeout
@@ -122,3 +123,33 @@ def _validate_name(argument: str, value: str) -> str:
     if not NAME_PATTERN.fullmatch(value):
         raise ValueError(f"an action's {argument} must be 1 to 64 letters, digits, - and _, not {value!r}")
     return value
+
+
+@dataclass(frozen=True, slots=True)
+class ActionLabels:
+    """The descriptions of an action in audit trails and timelines, such as the output of `dockyard tx show`.
+
+    A label appears only if what it describes took place.
+
+    Attributes:
+        done: The action has taken effect, for example "room reserved".
+        compensated: The action was compensated.
+        held: The try phase of TCC has succeeded.
+        prepared: The action is in a prepared transaction.
+        confirmed: A hold was confirmed, or a prepared transaction committed.
+        cancelled: A hold was cancelled.
+        while_held: The period between the try phase and its confirm or cancel. Defaults to `held`.
+        while_prepared: The period between a prepare and its commit or rollback.
+        nothing_to_undo: An action that had not taken effect was compensated or cancelled. Defaults to
+            "nothing to undo for <step>".
+    """
+
+    done: str
+    compensated: str
+    held: str = "held"
+    prepared: str = "prepared"
+    confirmed: str = "confirmed"
+    cancelled: str = "hold cancelled"
+    while_held: str = ""
+    while_prepared: str = "rows locked by a prepared transaction"
+    nothing_to_undo: str = ""

@@ -9,12 +9,12 @@ from typing import Any, TypeVar
 
 from opentelemetry.context import Context, get_current
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.execution.barrier import BarrierClaimRequest, BarrierKey, Operation, check_key
-from dockyard.execution.fingerprints import fingerprint_of, with_http_digest
-from dockyard.execution.watchdog import Invocation
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.execution_mode import ExecutionMode
+from dockyard.handlers.watchdog import Invocation
+from dockyard.idempotency.barrier import BarrierClaimRequest, BarrierKey, Operation, check_key
+from dockyard.idempotency.fingerprints import fingerprint_of, with_http_digest
 from dockyard.participant.action import Action
 from dockyard.telemetry.tracing import current_traceparent, use_context
 from dockyard.transaction import Transaction
@@ -122,7 +122,7 @@ class Pending:
 class OutcomeListeners:
     """The functions that run in each transaction that records outcomes of a service's external actions."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._listeners: list[OutcomeListener] = []
 
     def __bool__(self) -> bool:

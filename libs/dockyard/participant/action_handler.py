@@ -7,14 +7,16 @@ from typing import Any, TypeGuard, TypeVar
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.commands.command_handler import PrefetchFunction
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import InDoubtError, RejectedError, UnknownContractError
-from dockyard.execution.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
-from dockyard.execution.executor import Executor, HandlerOptions
-from dockyard.execution.results import (
+from dockyard.execution_mode import ExecutionMode
+from dockyard.handlers.executor import Executor, HandlerOptions
+from dockyard.handlers.signatures import check_handler, decorator_name, name_of
+from dockyard.idempotency.barrier import BarrierVerdict, FirstAttemptVerdict, InProgressVerdict, Operation
+from dockyard.idempotency.results import (
     NO_EFFECT,
     NewInvocation,
     Outcome,
@@ -25,13 +27,10 @@ from dockyard.execution.results import (
     run_once,
     to_result,
 )
-from dockyard.execution.signatures import check_handler, decorator_name, name_of
-from dockyard.participant.action import Action
+from dockyard.participant.action import Action, ActionLabels
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.holds import HOLD_NOT_FOUND, add_holds, delete_holds, lock_holds, step_columns
-from dockyard.participant.runtime import RegisteredAction
+from dockyard.participant.registered_actions import RegisteredAction
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.payloads import contains_nul
 from dockyard.transaction import Transaction
@@ -85,7 +84,7 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
 
     def __init__(
         self,
-        get_context: Callable[[], ServiceContext],
+        get_context: Callable[[], FrameworkContext],
         action: Action[RequestT, ResultT],
         function: RequestHandler[RequestT, ResultT],
         labels: ActionLabels | None,
@@ -143,13 +142,13 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         self._prefetch = load
         return load
 
-    def start(self, context: ServiceContext) -> None:
+    def start(self, context: FrameworkContext) -> None:
         """Create the action's queues. The service calls this at startup."""
         super().start(context)
         context.get(self._create_executor)
         context.get(self._create_prepares)
 
-    async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
+    async def execute(self, context: FrameworkContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command, including its part in two-phase commit. The framework calls this."""
         if command.mode is ExecutionMode.PREPARE:
             prepares = context.get(self._create_prepares)
@@ -169,10 +168,10 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
     def _has_phase(self, phase: str) -> bool:
         return phase in self._handlers
 
-    def _create_executor(self, context: ServiceContext) -> Executor[ActionCommand, Outcome]:
+    def _create_executor(self, context: FrameworkContext) -> Executor[ActionCommand, Outcome]:
         return Executor(context, self.action.name, self._run, group_commit=self.options.group_commit)
 
-    def _create_prepares(self, context: ServiceContext) -> TwoPhaseResource:
+    def _create_prepares(self, context: FrameworkContext) -> TwoPhaseResource:
         return TwoPhaseResource(context, self.action.name, self._vote)
 
     async def _run(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> list[Outcome]:

@@ -11,11 +11,11 @@ from typing import Any
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import DockyardError
-from dockyard.execution.barrier import Operation
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.queue import LEASE_SECONDS_MIN, JobKind, JobQueue
 from dockyard.jobs.table import Job
 from dockyard.participant.action import Action
@@ -77,7 +77,7 @@ class HoldResolver:
     that waits for a row of a prepared transaction does not block the resolution of that transaction.
     """
 
-    def __init__(self, context: ServiceContext, execute: Callable[[ActionCommand], Awaitable[object]]) -> None:
+    def __init__(self, context: FrameworkContext, execute: Callable[[ActionCommand], Awaitable[object]]) -> None:
         self._context = context
         self._execute = execute
         self._jobs = context.get(JobQueue)

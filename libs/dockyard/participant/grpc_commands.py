@@ -15,7 +15,8 @@ from google.protobuf.message import Message
 from opentelemetry.context import Context, get_current
 from opentelemetry.trace import SpanKind
 
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.batching.batcher import MONOTONIC
+from dockyard.clock import fail_on_stray_cancellation
 from dockyard.errors import (
     DockyardError,
     HandlerTimeoutError,
@@ -28,15 +29,14 @@ from dockyard.errors import (
     UnknownContractError,
     ceil_ms,
 )
-from dockyard.execution.barrier import BarrierKey, Operation
+from dockyard.execution_mode import ExecutionMode
 from dockyard.grpc.validation import validate_message
+from dockyard.idempotency.barrier import BarrierKey, Operation
 from dockyard.participant.action import Action, RequestT
 from dockyard.participant.action_command import OPERATIONS_FROM_PROTO, ActionCommand
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payloads import check_size, to_safe_text
-from dockyard.runtime.batching import MONOTONIC
-from dockyard.runtime.clock import fail_on_stray_cancellation
-from dockyard.runtime.request_metadata import Priority, RequestMetadata, current_request, set_request_metadata
+from dockyard.request.metadata import Priority, RequestMetadata, current_request, set_request_metadata
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import child_span, restore_context, use_context

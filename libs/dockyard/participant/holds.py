@@ -9,11 +9,11 @@ from collections.abc import Sequence
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection
-from dockyard.execution.results import StoredResult
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.results import StoredResult
 from dockyard.participant.action_command import ActionCommand
 
 HOLD_NOT_FOUND = StoredResult(
@@ -66,7 +66,7 @@ HOLDS_BACKLOG = text(
 
 
 async def add_holds(
-    context: ServiceContext, connection: Connection, holds: Sequence[tuple[ActionCommand, bytes]]
+    context: FrameworkContext, connection: Connection, holds: Sequence[tuple[ActionCommand, bytes]]
 ) -> None:
     """Record a hold for each command, with the action's encoded result."""
     if not holds:
@@ -107,7 +107,7 @@ def step_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
     }
 
 
-def _timeout_ms(context: ServiceContext, command: ActionCommand) -> int:
+def _timeout_ms(context: FrameworkContext, command: ActionCommand) -> int:
     settings = context.settings
     if command.mode is ExecutionMode.PREPARE:
         return round((settings.prepared_tx_resolve_after_seconds + settings.breakpoint_seconds) * 1000)

@@ -1,4 +1,4 @@
-"""The API that every participant provides: `dockyard.v1.ParticipantService`, and the REST route for audit trails.
+"""The API that every participant provides: `dockyard.v1.ParticipantService`.
 
 Coordinators send commands over a stream, on which each result is returned as soon as it is ready. See ADR 32.
 """
@@ -7,18 +7,15 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Collection
 from statistics import median
-from typing import Annotated, Any
+from typing import Any
 
 import grpc
-from fastapi import APIRouter
-from pydantic import Field
 
 from dockyard.auth.grpc_rules import allow_services
-from dockyard.auth.routes import READING_OPERATORS
-from dockyard.core.context import ServiceContext
+from dockyard.clock import Clock
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InvalidRequestError
 from dockyard.grpc.multiplexer import split_by_size
-from dockyard.participant.audit_trail import AuditTrail, trail_to_proto
 from dockyard.participant.grpc_commands import (
     COMMANDS_MAX,
     ActionDispatcher,
@@ -26,11 +23,9 @@ from dockyard.participant.grpc_commands import (
     CommandExecutor,
     execute_command,
 )
-from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.runtime.clock import Clock
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry import metrics
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from dockyard.validation import TRANSACTION_ID
 
 PARTICIPANT_SERVICE = participant_pb2.DESCRIPTOR.services_by_name["ParticipantService"].full_name
 # Commands of one stream whose result has not been written yet. At this limit the stream stops reading (backpressure).
@@ -48,10 +43,8 @@ SLOW_LATENCY_FACTOR = 2.0
 SLOW_SECONDS_MIN = 0.02
 LATENCY_WINDOW_SIZE = 50
 
+TrailReader = Callable[[str], Awaitable[participant_pb2.Trail]]
 ServicerContext = grpc.aio.ServicerContext[Any, Any]
-TransactionId = Annotated[
-    str, TRANSACTION_ID, Field(description="The id of a distributed transaction.", examples=["example-1"])
-]
 
 
 class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
@@ -69,7 +62,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
     def __init__(
         self,
         execute: CommandExecutor,
-        read_trail: Callable[[str], Awaitable[AuditTrail]],
+        read_trail: TrailReader,
         clock: Clock,
         slow_seconds_max: float,
     ) -> None:
@@ -101,7 +94,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
     ) -> participant_pb2.GetTrailResponse:
         if not request.transaction_id:
             raise InvalidRequestError("transaction_id is required")
-        return participant_pb2.GetTrailResponse(trail=trail_to_proto(await self._read_trail(request.transaction_id)))
+        return participant_pb2.GetTrailResponse(trail=await self._read_trail(request.transaction_id))
 
 
 class CommandStreamHandler:
@@ -260,20 +253,8 @@ def _estimate_bytes(result: participant_pb2.Result) -> int:
     return COMMAND_OVERHEAD_BYTES + result.ByteSize()
 
 
-def create_servicer(context: ServiceContext) -> ParticipantServicer:
+def create_servicer(context: FrameworkContext, read_trail: TrailReader) -> ParticipantServicer:
     """Create the servicer that executes coordinators' commands with the service's actions."""
     runtime = context.get(ParticipantRuntime)
     slow_seconds_max = context.settings.batch_response_timeout_seconds
-    return ParticipantServicer(ActionDispatcher(runtime).execute, runtime.get_trail, context.clock, slow_seconds_max)
-
-
-def trail_router(service: str, get_context: Callable[[], ServiceContext]) -> APIRouter:
-    """Create the route that returns the audit trail of a distributed transaction."""
-    router = APIRouter(prefix="/v1", tags=[service])
-
-    @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
-    async def get_trail(transaction_id: TransactionId) -> AuditTrail:
-        """Get what this service did for a distributed transaction, including how long it held or locked resources."""
-        return await get_context().get(ParticipantRuntime).get_trail(transaction_id)
-
-    return router
+    return ParticipantServicer(ActionDispatcher(runtime).execute, read_trail, context.clock, slow_seconds_max)

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import StrEnum
 from typing import Protocol
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
@@ -40,11 +40,10 @@ def parse_outcome(value: int) -> CoordinatorOutcome:
 
 # Tries to abort the sagas with the given ids, and returns the outcomes that are then stored.
 AbortSagas = Callable[[Sequence[str]], Awaitable[Mapping[str, CoordinatorOutcome]]]
-DecisionPolicy = Callable[[AbortSagas, Sequence[str]], Awaitable[Mapping[str, CoordinatorOutcome]]]
 
 
 async def cancel_durably(abort: AbortSagas, transaction_ids: Sequence[str]) -> Mapping[str, CoordinatorOutcome]:
-    """Decide undecided distributed transactions by aborting them: the default of `SafeguardFactories.decide`."""
+    """Decide undecided distributed transactions by aborting them. An experiment replaces this safeguard."""
     return await abort(transaction_ids)
 
 
@@ -112,7 +111,7 @@ class CoordinatorClient:
 class CoordinatorDirectory:
     """The coordinators of a running service: its peers, and itself if it coordinates distributed transactions."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._context = context
         self._coordinators: dict[str, OutcomeSource] = {}
 

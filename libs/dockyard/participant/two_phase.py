@@ -11,19 +11,19 @@ from collections.abc import Awaitable, Callable, Sequence
 from asyncpg import ObjectNotInPrerequisiteStateError, PostgresError
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.batching.batcher import MONOTONIC
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.errors import sqlstate
 from dockyard.errors import InvalidRequestError, OverloadedError, RejectedError, UnavailableError
-from dockyard.execution.barrier import Operation, is_retry
-from dockyard.execution.executor import Executor, KeyedLocks
-from dockyard.execution.postgres_barrier import log_changed_request, to_barrier_row
-from dockyard.execution.results import Outcome, StoredResult, key_reused_error
+from dockyard.handlers.executor import Executor, KeyedLocks
+from dockyard.idempotency.barrier import Operation, is_retry
+from dockyard.idempotency.postgres_barrier import log_changed_request, to_barrier_row
+from dockyard.idempotency.results import Outcome, StoredResult, key_reused_error
 from dockyard.messaging.outbox import Publisher
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.holds import add_holds
-from dockyard.runtime.batching import MONOTONIC
-from dockyard.runtime.failpoints import declare_failpoints, failpoint
+from dockyard.process.failpoints import declare_failpoints, failpoint
 
 # Applies a command in a unit of work, and returns its outcome and whether to prepare the transaction.
 Vote = Callable[[UnitOfWork, ActionCommand], Awaitable[tuple[Outcome, bool]]]
@@ -62,7 +62,7 @@ class TwoPhaseResource:
     not wait behind newer ones. Commits and rollbacks use the reserved pool, so those waiters cannot delay them.
     """
 
-    def __init__(self, context: ServiceContext, name: str, vote: Vote) -> None:
+    def __init__(self, context: FrameworkContext, name: str, vote: Vote) -> None:
         self._context = context
         self._vote = vote
         self._steps = KeyedLocks()

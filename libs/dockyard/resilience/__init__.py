@@ -12,7 +12,7 @@ Incoming requests
     ```
 
     `rate_limit` limits each client, `admit` applies an adaptive concurrency limit, and `priority` marks the routes to
-    shed first (`Priority` is in `dockyard.runtime`). A gRPC servicer uses `service.rate_limited` and
+    shed first (`Priority` is in `dockyard.request`). A gRPC servicer uses `service.rate_limited` and
     `service.admission.slot()` instead. `Service.admission_control` sets other limits, or adds backpressure.
 
 Outgoing calls

@@ -9,11 +9,11 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable
 from contextlib import asynccontextmanager
 
+from dockyard.clock import Clock
 from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, OverloadedError
 from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.concurrency_limit import AdaptiveConcurrencyLimit
 from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitPolicy, decide
-from dockyard.runtime.clock import Clock
 from dockyard.telemetry import metrics
 
 # The service counts as overloaded for this long after a rejection.

@@ -17,17 +17,17 @@ from starlette.types import Scope
 from dockyard import validation
 from dockyard.auth.declarations import find_rules
 from dockyard.auth.routes import CALLER_HOOKS_KEY, CALLER_KEY, OWN_RULES, get_service_app, identify
+from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError, OverloadedError, UnauthenticatedError
 from dockyard.http.app import idempotency_key
 from dockyard.http.matched_route import get_matched_route, route_path
 from dockyard.http.problem_details import IDEMPOTENCY_KEY, to_problem_response
+from dockyard.request.caller import Caller, ClientKey
+from dockyard.request.metadata import Priority, current_request, record_command_replays, set_request_metadata
 from dockyard.resilience.admission import AdmissionController, ReplayCheck, ReplayCheckBudget
 from dockyard.resilience.default_rate_limit import DefaultRateLimit, release_default_quota
 from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.resilience.rate_limiter import RateLimiter
-from dockyard.runtime.caller import Caller, ClientKey
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import Priority, current_request, record_command_replays, set_request_metadata
 from dockyard.telemetry import metrics
 
 # The limits of the controller that `admit` uses if the service declares none.

@@ -6,7 +6,7 @@ See Nygard, "Release It!", and docs/patterns.md.
 import asyncio
 
 from dockyard.errors import OverloadedError, UnavailableError
-from dockyard.runtime.request_metadata import Priority, current_request
+from dockyard.request.metadata import Priority, current_request
 
 # A waiting call costs a few kilobytes.
 WAITING_MAX = 4096

@@ -6,13 +6,13 @@ See docs/patterns.md and ADR 21.
 from collections.abc import Awaitable, Callable, Hashable
 from typing import TypeVar
 
+from dockyard.clock import Clock, SystemClock
+from dockyard.request.metadata import Priority, current_request
 from dockyard.resilience.bulkhead import Bulkhead
 from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.resilience.hedge import RequestHedger
 from dockyard.resilience.retry import RetryBudget, call_with_retries
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.request_metadata import Priority, current_request
 from dockyard.telemetry import metrics
 
 CONCURRENT_CALLS_MAX = 128

@@ -24,9 +24,9 @@ import httpx
 import pybreaker
 from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
 
+from dockyard.clock import Clock, SystemClock
 from dockyard.errors import DockyardError, OverloadedError, UnavailableError
 from dockyard.resilience.failure_classification import as_failure
-from dockyard.runtime.clock import Clock, SystemClock
 from dockyard.telemetry import metrics
 
 # A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.

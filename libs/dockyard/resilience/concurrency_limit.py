@@ -12,7 +12,7 @@ from collections.abc import Collection, Hashable
 from dataclasses import dataclass, field
 from statistics import median
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 
 # The latency target, as a multiple of the no-load latency. Throughput peaks with large batches, which take longer.
 LATENCY_TOLERANCE = 10.0

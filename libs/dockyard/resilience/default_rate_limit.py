@@ -7,11 +7,11 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from dockyard.request.caller import Caller
+from dockyard.request.metadata import current_request, set_request_metadata
 from dockyard.resilience.admission import ReplayCheck
 from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.resilience.rate_limiter import RateLimiter
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.request_metadata import current_request, set_request_metadata
 
 WINDOW_SECONDS = 10
 # An operation that requires a scope serves staff and their tools, which send more requests than a user does.

@@ -4,6 +4,7 @@ from email.utils import parsedate_to_datetime
 
 import httpx
 
+from dockyard.clock import SystemClock
 from dockyard.errors import (
     DEFAULT_RETRY_AFTER_SECONDS,
     InDoubtError,
@@ -12,7 +13,6 @@ from dockyard.errors import (
     RateLimitedError,
     UnavailableError,
 )
-from dockyard.runtime.clock import SystemClock
 
 EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 """The name of a response extension that is True if the server may have processed an earlier attempt of the request."""

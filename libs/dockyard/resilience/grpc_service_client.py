@@ -7,11 +7,11 @@ from typing import Any, Self, TypeVar
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from dockyard.clock import SystemClock
 from dockyard.errors import PermissionDeniedError, UnauthenticatedError, UnavailableError
 from dockyard.grpc.client import call_unary
+from dockyard.request.metadata import Deadline
 from dockyard.resilience.call_policy import CallPolicy
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import Deadline
 
 R = TypeVar("R")
 

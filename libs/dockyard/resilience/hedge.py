@@ -9,9 +9,9 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
+from dockyard.clock import Clock
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.resilience.retry import RetryBudget
-from dockyard.runtime.clock import Clock
 
 QUANTILE = 0.95
 SAMPLES_MAX = 100

@@ -22,11 +22,11 @@ from opentelemetry import baggage, propagate
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.http.client_errors import to_http_error
 from dockyard.http.connection_pool import HttpClientConnectionPool, get_attempt_seconds
+from dockyard.network.http_responses import ACCEPTED_ENCODINGS, UNSUPPORTED_ENCODINGS
+from dockyard.network.urls import proxy_for
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.failure_classification import EARLIER_ATTEMPT_IN_DOUBT, response_failure
 from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
-from dockyard.runtime.http_responses import ACCEPTED_ENCODINGS, UNSUPPORTED_ENCODINGS
-from dockyard.runtime.urls import proxy_for
 
 BREAKER_KEY = "dockyard.breaker_key"
 """The name of a request extension. Failing requests with the same value count once towards opening the breaker."""

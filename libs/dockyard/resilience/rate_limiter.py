@@ -13,11 +13,11 @@ from typing import Protocol
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
+from dockyard.batching.batcher import Batcher
+from dockyard.clock import Clock
 from dockyard.errors import DockyardError, UnavailableError
+from dockyard.network.redis_client import open_redis
 from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitDecision, RateLimitPolicy, decide
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.redis_client import open_redis
 from dockyard.telemetry.logs import get_logger
 
 REDIS_TIMEOUT_SECONDS = 0.1

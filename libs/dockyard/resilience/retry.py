@@ -12,16 +12,16 @@ import tenacity
 from msgspec.structs import replace
 from opentelemetry import trace
 
+from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError, get_retry_after
 from dockyard.payloads import to_safe_text
-from dockyard.resilience.failure_classification import as_failure
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.request_metadata import (
+from dockyard.request.metadata import (
     FailedAttempt,
     current_request,
     report_failed_attempt,
     use_request_metadata,
 )
+from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import record_error
 

@@ -10,10 +10,10 @@ from functools import partial
 from types import NoneType
 from typing import Any, Generic, Literal, Self, TypeVar, get_type_hints, overload
 
-from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import WAIT_MAX, check_timedelta
-from dockyard.execution.barrier import Operation
-from dockyard.execution.signatures import check_handler, check_plain_function, name_of
+from dockyard.execution_mode import ExecutionMode
+from dockyard.handlers.signatures import check_handler, check_plain_function, name_of
+from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.participant.action import NAME_PATTERN, Action
 from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall

@@ -2,7 +2,7 @@
 
 Commands that arrive while a call is in flight form the next batch. They reach the participant together, so its groups
 stay large. With one unary call for each command, a saga across four services costs 1.7 to 2 times the CPU at 16 and 64
-clients, and 1.1 times with one client. Without the cohorts in which sagas start (`dockyard.execution.cohorts`), it
+clients, and 1.1 times with one client. Without the cohorts in which sagas start (`dockyard.batching.cohorts`), it
 costs about 1.3 times at 16 clients. See ADR 32.
 """
 
@@ -14,6 +14,8 @@ from typing import Any
 
 import msgspec
 
+from dockyard.batching.batcher import Batcher, BatchHandler, BatchResultPendingError
+from dockyard.clock import Clock
 from dockyard.errors import (
     WAIT_MAX,
     DockyardError,
@@ -26,12 +28,10 @@ from dockyard.errors import (
     get_retry_after,
 )
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
+from dockyard.process.progress import report_progress
+from dockyard.request.metadata import Deadline
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.batching import Batcher, BatchHandler, BatchResultPendingError
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.progress import report_progress
-from dockyard.runtime.request_metadata import Deadline
 from dockyard.telemetry import metrics
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 

@@ -12,8 +12,8 @@ from datetime import timedelta
 from types import NoneType
 from typing import Any
 
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.participant.action import NAME_PATTERN, Action
 from dockyard.payloads import Codec

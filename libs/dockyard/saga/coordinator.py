@@ -17,24 +17,24 @@ from sqlalchemy import (
     table,
 )
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.admin.transactions import DistributedTransactionAdmin
+from dockyard.admin.types import DistributedTransactionSource, Timeline
+from dockyard.clock import is_sortable_id
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import InDoubtError
-from dockyard.execution.barrier import Operation
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.termination import CoordinatorDirectory
-from dockyard.runtime.clock import is_sortable_id
-from dockyard.runtime.failpoints import declare_failpoints
-from dockyard.runtime.request_metadata import Deadline
-from dockyard.saga.admin.service import DistributedTransactionAdmin
-from dockyard.saga.admin.types import DistributedTransactionSource, Timeline
+from dockyard.process.failpoints import declare_failpoints
+from dockyard.request.metadata import Deadline
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal, list_versions
 from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.coordinator_runtime import CoordinatorRuntime, NewSaga
 from dockyard.saga.definition import TIMEOUT_SECONDS, InvalidSagaDefinitionError, RemoteActivity, SagaPlan
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import SagaStatus, to_abort_failure, transaction_id_of
-from dockyard.saga.runtime import CoordinatorRuntime, NewSaga
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.undo import check_undo_steps, undoes_first_saga
 from dockyard.saga.versions import DeclaredSagas, register_sagas
@@ -60,7 +60,7 @@ class RunningCoordinator:
 
     def __init__(
         self,
-        context: ServiceContext,
+        context: FrameworkContext,
         declared: DeclaredSagas,
         source: DistributedTransactionSource | None,
         participants: Sequence[str],
@@ -72,7 +72,7 @@ class RunningCoordinator:
 
 
 async def open_coordinator(
-    context: ServiceContext,
+    context: FrameworkContext,
     sagas: Mapping[tuple[str, int], CompiledSaga],
     source: DistributedTransactionSource | None,
     participants: Sequence[str],

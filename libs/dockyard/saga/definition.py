@@ -12,8 +12,8 @@ from enum import Enum, StrEnum, auto
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal
 
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.participant.action import Action
 from dockyard.payloads import Codec

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
 from typing import NotRequired, TypedDict
 
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.saga.definition import (
     EXTERNAL,
     LOCAL,

@@ -9,16 +9,16 @@ from typing import NamedTuple
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext, write_own_rows
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.batching.batcher import Batcher
+from dockyard.commands.command_handler import key_transaction_id, load_key_results
+from dockyard.commands.key_purge import KeyPurge, start_key_purge
+from dockyard.context.framework_context import FrameworkContext, write_own_rows
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.errors import UnavailableError
-from dockyard.execution.fingerprints import Fingerprint, fingerprint_of, with_http_digest
-from dockyard.execution.results import StoredResult, key_reused_error
-from dockyard.participant.commands import key_transaction_id, load_key_results
-from dockyard.participant.retention import KeyPurge, start_key_purge
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.request_metadata import callers_key, report_command
+from dockyard.idempotency.fingerprints import Fingerprint, fingerprint_of, with_http_digest
+from dockyard.idempotency.results import StoredResult, key_reused_error
+from dockyard.request.metadata import callers_key, report_command
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.postgres_log import INSERT_NEW_SAGAS, NEW_SAGA_PARAMETERS, saga_columns
@@ -54,7 +54,7 @@ class _StartRequest(NamedTuple):
 class DirectStarter:
     """The queue of a replica's direct starts. Create it at startup."""
 
-    def __init__(self, context: ServiceContext, sagas: Collection[CompiledSaga]) -> None:
+    def __init__(self, context: FrameworkContext, sagas: Collection[CompiledSaga]) -> None:
         self._context = context
         self._batcher = Batcher("saga starts", self._insert)
         context.on_drain(self._batcher.drain)

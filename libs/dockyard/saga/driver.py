@@ -19,11 +19,11 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from dockyard.clock import Clock
 from dockyard.errors import DockyardError
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.retry_rule import InterruptedTooOftenError, outage_delay_seconds
 from dockyard.jobs.suspects import AttemptGuard
-from dockyard.runtime.clock import Clock
 from dockyard.saga.definition import Activity, SagaPlan, Step
 from dockyard.saga.log import PARKED, LogAppendRequest, LogConflictError, LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import (

@@ -7,18 +7,18 @@ saga's row and log instead, so any replica can repeat a call, and the saga's inp
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import ManualActionRequiredError, RejectedError
-from dockyard.execution.barrier import BarrierKey, Operation
-from dockyard.execution.executor import HandlerOptions
-from dockyard.execution.signatures import name_of
+from dockyard.handlers.executor import HandlerOptions
+from dockyard.handlers.signatures import name_of
+from dockyard.idempotency.barrier import BarrierKey, Operation
 from dockyard.participant.external.action import CallFunction, ExternalActionHandler
 from dockyard.participant.external.functions import ExternalCall
 from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.coordinator_runtime import CoordinatorRuntime, other_steps_error
 from dockyard.saga.definition import NOTHING_TO_UNDO, RemoteActivity, Step
 from dockyard.saga.log import ENDED, StoredSaga
 from dockyard.saga.run import SagaRun
-from dockyard.saga.runtime import CoordinatorRuntime, other_steps_error
 from dockyard.saga.selection import step_key
 from dockyard.saga.state_machine import fold
 from dockyard.saga.step_invoker import to_storable
@@ -30,7 +30,7 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
     is_private = True
 
     def __init__(
-        self, get_context: Callable[[], ServiceContext], get_runtime: Callable[[], CoordinatorRuntime], step: Step
+        self, get_context: Callable[[], FrameworkContext], get_runtime: Callable[[], CoordinatorRuntime], step: Step
     ) -> None:
         assert isinstance(step.do, RemoteActivity) and step.do.function and step.do.timeout_seconds
         self._get_runtime = get_runtime

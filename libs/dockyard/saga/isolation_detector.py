@@ -11,11 +11,11 @@ from typing import NoReturn
 
 from sqlalchemy import text
 
+from dockyard.clock import Clock
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.clock import Clock
 from dockyard.telemetry.logs import get_logger
 
 CHECK_INTERVAL_SECONDS = 1.0

@@ -11,9 +11,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
-from dockyard.execution.barrier import (
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.handlers.executor import Executor
+from dockyard.handlers.watchdog import Invocation, run_handler
+from dockyard.idempotency.barrier import (
     LOCAL_STEP_PREFIX,
     BarrierClaimRequest,
     BarrierKey,
@@ -22,8 +24,7 @@ from dockyard.execution.barrier import (
     InProgressVerdict,
     Operation,
 )
-from dockyard.execution.executor import Executor
-from dockyard.execution.results import (
+from dockyard.idempotency.results import (
     NO_EFFECT,
     NewInvocation,
     Outcome,
@@ -32,8 +33,6 @@ from dockyard.execution.results import (
     run_once,
     to_rejection,
 )
-from dockyard.execution.watchdog import Invocation, run_handler
-from dockyard.runtime.settings import ServiceSettings
 from dockyard.saga import decisions
 from dockyard.saga.definition import LOCAL, Activity, Decision, IdempotentActivity, LocalActivity
 from dockyard.saga.log import LogAppendRequest
@@ -41,6 +40,7 @@ from dockyard.saga.postgres_log import append_records
 from dockyard.saga.run import SagaRun
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt, to_storable
+from dockyard.settings import ServiceSettings
 from dockyard.transaction import Transaction
 
 
@@ -66,7 +66,7 @@ class LocalStepRunner:
 
     participant = LOCAL
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._context = context
         self._executors: dict[Hashable, Executor[_LocalWork, Outcome]] = {}
 

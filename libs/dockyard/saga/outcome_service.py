@@ -11,21 +11,22 @@ from typing import Any, get_args
 import grpc
 from sqlalchemy import text
 
-from dockyard.auth.grpc_rules import allow_peers
-from dockyard.db.batch_sql import text_arrays
-from dockyard.db.purge import SECONDS_PER_DAY
-from dockyard.errors import DockyardError, InvalidRequestError
-from dockyard.participant.termination import OUTCOME_TO_PROTO, CoordinatorOutcome
-from dockyard.runtime.clock import is_sortable_id, min_id_at
-from dockyard.saga.admin.types import (
+from dockyard.admin.types import (
     DistributedTransactionQuery,
     DistributedTransactionSource,
     DistributedTransactionStatus,
 )
+from dockyard.auth.grpc_rules import allow_peers
+from dockyard.clock import is_sortable_id, min_id_at
+from dockyard.context.unit_of_work import open_unit
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.purge import SECONDS_PER_DAY
+from dockyard.errors import DockyardError, InvalidRequestError
+from dockyard.participant.termination import OUTCOME_TO_PROTO, CoordinatorOutcome, cancel_durably
+from dockyard.saga.coordinator_runtime import CoordinatorRuntime
 from dockyard.saga.definition import Decision
 from dockyard.saga.log import ENDED
 from dockyard.saga.run import Failure
-from dockyard.saga.runtime import CoordinatorRuntime
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
@@ -81,7 +82,7 @@ class OutcomeService:
         """Return the outcome of each distributed transaction, after trying to abort those that are undecided."""
         outcomes = await self._load_outcomes(transaction_ids)
         if undecided := [key for key, outcome in outcomes.items() if outcome is CoordinatorOutcome.UNDECIDED]:
-            outcomes |= await self._context.safeguards.decide(self._abort_all, undecided)
+            outcomes |= await self._context.safeguards.get(cancel_durably)(self._abort_all, undecided)
         return [outcomes.get(transaction_id, CoordinatorOutcome.UNDECIDED) for transaction_id in transaction_ids]
 
     async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
@@ -107,7 +108,7 @@ class OutcomeService:
 
     async def wake(self, transaction_ids: Sequence[str]) -> None:
         """Make the distributed transactions' sagas repeat their pending steps, and resume those that are parked."""
-        async with self._context.unit() as unit:
+        async with open_unit(self._context) as unit:
             saga_ids = (await unit.connection.execute(SELECT_SAGAS, {"ids": list(transaction_ids)})).column()
             await self._runtime.wake_or_resume(Transaction(unit), saga_ids)
 
@@ -128,7 +129,7 @@ class OutcomeService:
     async def _abort(self, saga_id: str) -> None:
         timeout_seconds = ABORT_TIMEOUT_SECONDS + self._context.settings.breakpoint_seconds
         try:
-            async with asyncio.timeout(timeout_seconds), self._context.unit() as unit:
+            async with asyncio.timeout(timeout_seconds), open_unit(self._context) as unit:
                 is_aborted = await self._runtime.abort(Transaction(unit), saga_id, HOLD_EXPIRED)
         except DockyardError as error:
             log.info("decision log: could not abort a saga", extra={"saga_id": saga_id, "error": error.message})

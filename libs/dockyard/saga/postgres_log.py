@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
+from dockyard.clock import Clock
 from dockyard.db.batch_sql import (
     bigint_arrays,
     boolean_arrays,
@@ -24,7 +25,6 @@ from dockyard.db.database import Database
 from dockyard.db.purge import PurgeSteps, purge_by_id_range
 from dockyard.errors import ConflictError
 from dockyard.payloads import UNSET_KEY
-from dockyard.runtime.clock import Clock
 from dockyard.saga.log import (
     AppendResult,
     LogAppendRequest,

@@ -7,7 +7,7 @@ import asyncio
 from contextvars import Context
 from typing import Any, Protocol
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import (
     DockyardError,
     InvalidRequestError,
@@ -15,14 +15,14 @@ from dockyard.errors import (
     RejectedError,
     UnknownContractError,
 )
-from dockyard.execution.barrier import BarrierKey, Operation
-from dockyard.execution.results import unreadable_result_error
+from dockyard.idempotency.barrier import BarrierKey, Operation
+from dockyard.idempotency.results import unreadable_result_error
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import OPERATIONS_TO_PROTO
 from dockyard.participant.grpc_commands import MODES_FROM_PROTO, ActionDispatcher, execute_command
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payloads import check_size
-from dockyard.runtime.request_metadata import Deadline
+from dockyard.request.metadata import Deadline
 from dockyard.saga.command_batches import create_command_batcher, parse_result
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.run import SagaRun
@@ -108,7 +108,7 @@ class RemoteParticipant:
 class _OwnActions:
     """The transport to the coordinator's own actions. As elsewhere, a command goes on when its saga stops waiting."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._execute = ActionDispatcher(context.get(ParticipantRuntime), is_local=True).execute
         self._clock = context.clock
         self._running: set[asyncio.Task[participant_pb2.Result]] = set()
@@ -127,7 +127,7 @@ class _OwnActions:
             await asyncio.wait(self._running)
 
 
-def open_participant(context: ServiceContext, name: str) -> RemoteParticipant:
+def open_participant(context: FrameworkContext, name: str) -> RemoteParticipant:
     """Create a coordinator's client for a participant. The coordinator's own actions run in its process."""
     if name == context.name:
         return RemoteParticipant(name, _OwnActions(context))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.execution_mode import ExecutionMode
 from dockyard.payloads import Codec, to_safe_text
 
 if TYPE_CHECKING:

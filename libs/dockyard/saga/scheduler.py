@@ -14,10 +14,10 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextvars import Context
 
+from dockyard.clock import Clock, IdGenerator
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
-from dockyard.runtime.clock import Clock, IdGenerator
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.driver import DriverContext, LocalStepCommitter, SagaDriver
 from dockyard.saga.log import PARKED, RUNNING, LogConflictError, Room, SagaInstance, SagaLog, StoredSaga

@@ -47,8 +47,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import format_error
+from dockyard.execution_mode import ExecutionMode
 from dockyard.jobs.retry_rule import AttemptFailure, FailureCause, FailureLimits, RetryPolicy, decide_retry
 from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
@@ -676,3 +676,14 @@ def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:
 def _undo_instruction(step: Step, step_state: SagaStepState) -> UndoStepInstruction:
     attempt = step_state.undo_failures + 1
     return UndoStepInstruction(step.name, attempt, _delay_seconds(step.undo_retry, step_state, attempt))
+
+
+def describe_state(state: SagaState) -> str:
+    """Return a saga's status as one word: running, waiting, compensating, parked, completed, compensated or forced."""
+    if state.outcome is not None:
+        return state.outcome
+    if state.parked is not None:
+        return "parked"
+    if state.is_waiting:
+        return "waiting"
+    return "compensating" if state.undo is not None else "running"

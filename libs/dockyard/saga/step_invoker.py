@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 from opentelemetry import trace
 
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.clock import Clock
 from dockyard.errors import (
     ROLLOUT_WAIT_SECONDS,
     WAIT_MAX,
@@ -25,19 +25,19 @@ from dockyard.errors import (
     UnknownContractError,
     format_error,
 )
-from dockyard.execution.barrier import Operation
-from dockyard.execution.executor import QUEUE_TIMEOUT
+from dockyard.execution_mode import ExecutionMode
+from dockyard.handlers.executor import QUEUE_TIMEOUT
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
+from dockyard.process.failpoints import failpoint
+from dockyard.request.metadata import Deadline
 from dockyard.resilience.failure_classification import (
     CALL_FAILED,
     requested_wait_seconds,
     to_outage,
 )
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import failpoint
-from dockyard.runtime.request_metadata import Deadline
 from dockyard.saga.definition import (
     TIMEOUT_SECONDS,
     Activity,

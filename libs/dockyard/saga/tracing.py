@@ -17,8 +17,8 @@ from datetime import datetime
 from opentelemetry import trace
 from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 
-from dockyard.core.execution_mode import UNDO_WORDS, ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.execution_mode import UNDO_WORDS, ExecutionMode
+from dockyard.idempotency.barrier import Operation
 from dockyard.saga import log_entries
 from dockyard.saga.definition import RemoteActivity, SagaPlan, Step
 from dockyard.saga.log import PARKED, WAITING, LogRecord, SagaInstance

@@ -12,7 +12,7 @@ from datetime import datetime
 
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.errors import StartupError
@@ -129,7 +129,7 @@ class DeclaredSagas:
         return find_differences(unfinished.steps, self.steps[key]) or ["the steps have changed"]
 
 
-async def register_sagas(context: ServiceContext, sagas: Mapping[SagaVersion, CompiledSaga]) -> DeclaredSagas:
+async def register_sagas(context: FrameworkContext, sagas: Mapping[SagaVersion, CompiledSaga]) -> DeclaredSagas:
     """Store the steps of a replica's sagas at startup, and check them against the unfinished sagas.
 
     Raises:

@@ -6,10 +6,10 @@ It runs no application code and never waits for a locked row, so one saga cannot
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from dockyard.batching.batcher import Batcher
+from dockyard.clock import Clock
 from dockyard.cluster.membership import ClusterMembership
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.failpoints import failpoint
+from dockyard.process.failpoints import failpoint
 from dockyard.saga.definition import Condition, Items, SagaPlan
 from dockyard.saga.log import LogAppendRequest, LogConflictError, LogRecord, SagaLog, Verdict, row_locked_error
 from dockyard.saga.log_entries import CancelRequested

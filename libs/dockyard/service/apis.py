@@ -12,22 +12,22 @@ from dockyard.auth.declarations import has_only_own_authentication, require_acce
 from dockyard.auth.grpc_guards import ServicerContext, authorise_client, authorise_service
 from dockyard.auth.grpc_rules import AccessRule, find_anonymous_streams, find_undeclared_methods, read_rules
 from dockyard.auth.tokens import TokenVerifier, open_verifier, require_issuer
-from dockyard.core.context import ServiceContext
+from dockyard.commands.command_handler import is_request_recorded
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import StartupError
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Authoriser, ServerWithHealth, create_server
 from dockyard.grpc.standard_services import HEALTH_WATCH, REFLECTION_METHODS
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
 from dockyard.http.json_bodies import JsonLimits, StrictJsonRoute
-from dockyard.participant.commands import is_request_recorded
+from dockyard.network.sockets import GrpcServerConnectionOptions
+from dockyard.request.caller import Caller
+from dockyard.request.memory_budget import MIB
 from dockyard.resilience.admission_http import count_by_default
 from dockyard.resilience.default_rate_limit import DefaultRateLimit
-from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.memory_budget import MIB
-from dockyard.runtime.settings import ServiceSettings
-from dockyard.runtime.sockets import GrpcServerConnectionOptions
+from dockyard.resilience.rate_limiter import LocalRateLimiter, RateLimiter, open_rate_limiter
 from dockyard.service.fault_routes import create_fault_router
 from dockyard.service.serve import ServiceComponents
+from dockyard.settings import ServiceSettings
 
 # A client can fill an open stream with frames that no memory budget covers, so every stream needs a credential.
 STANDARD_STREAM_RULES = dict.fromkeys(
@@ -57,7 +57,7 @@ class ServiceApis:
         description: str,
         app_options: Mapping[str, Any],
         json_limits: JsonLimits,
-        get_context: Callable[[], ServiceContext],
+        get_context: Callable[[], FrameworkContext],
     ) -> None:
         self.servicers: list[DeclaredServicer] = []
         self.readiness_checks: list[Callable[[], None]] = []
@@ -67,22 +67,24 @@ class ServiceApis:
         self.admin_app = create_admin_app(name, [self._check_readiness])
         self._get_context = get_context
 
-    async def reset_load_protection(self, context: ServiceContext) -> None:
+    async def reset_load_protection(self, context: FrameworkContext) -> None:
         """Give a service that starts its own rate limiter and admission controller."""
-        settings, limiter = context.settings, context.safeguards.rate_limiter
-        if limiter is None and settings.redis_url:
-            limiter = await context.exit_stack.enter_async_context(
-                open_rate_limiter(settings.redis_url, settings.redis_namespace, context.name, context.clock)
+        settings = context.settings
+        limiter: RateLimiter = context.safeguards.get(LocalRateLimiter)(context.clock)
+        if settings.redis_url:
+            open_limiter = context.safeguards.get(open_rate_limiter)
+            limiter = await context.lifecycle.exit_stack.enter_async_context(
+                open_limiter(settings.redis_url, settings.redis_namespace, context.name, context.clock)
             )
-        self.app.state.rate_limiter = self.admin_app.state.rate_limiter = limiter or LocalRateLimiter(context.clock)
+        self.app.state.rate_limiter = self.admin_app.state.rate_limiter = limiter
         count_request = partial(count_by_default, context.get(_create_default_rate_limit))
         self.app.state.count_request = self.admin_app.state.count_request = count_request
         self.app.state.admission_controller = None
         self.app.state.is_request_recorded = partial(is_request_recorded, context)
 
-    async def protect(self, context: ServiceContext, *, is_embedded: bool) -> None:
+    async def protect(self, context: FrameworkContext, *, is_embedded: bool) -> None:
         """Give the applications and gRPC servers their token verifier, and check that all of them declare a rule."""
-        verifier = await context.exit_stack.enter_async_context(
+        verifier = await context.lifecycle.exit_stack.enter_async_context(
             open_verifier(context.settings, context.clock, context.add_task)
         )
         self.app.state.token_verifier = self.admin_app.state.token_verifier = verifier
@@ -93,7 +95,7 @@ class ServiceApis:
             require_issuer(context.settings)
         grpc_apis.check_rules()
 
-    def create_components(self, context: ServiceContext) -> ServiceComponents:
+    def create_components(self, context: FrameworkContext) -> ServiceComponents:
         """Return the servers and tasks of a service that listens on its ports."""
         if context.settings.auth_development_key:
             self.admin_app.include_router(create_fault_router(context))
@@ -107,12 +109,12 @@ class ServiceApis:
             admin_app=self.admin_app,
             grpc=grpc_apis.create_public_server(),
             internal_grpc=grpc_apis.create_internal_server(),
-            background_tasks=context.tasks,
-            shutdown_hooks=context.shutdown_hooks,
-            drain=context.drain_hooks,
+            background_tasks=context.lifecycle.tasks,
+            shutdown_hooks=context.lifecycle.shutdown_hooks,
+            drain=context.lifecycle.drain_hooks,
         )
 
-    def create_grpc_apis(self, context: ServiceContext) -> "GrpcApis":
+    def create_grpc_apis(self, context: FrameworkContext) -> "GrpcApis":
         """Create the servicers. Call it with `context.get`."""
         verifier, rate_limit = self.app.state.token_verifier, context.get(_create_default_rate_limit)
         return GrpcApis(self.servicers, context.settings, verifier, rate_limit)
@@ -130,8 +132,8 @@ async def _check_routes_again(app: FastAPI) -> AsyncIterator[None]:
     yield
 
 
-def _create_default_rate_limit(context: ServiceContext) -> DefaultRateLimit:
-    limiter = context.safeguards.rate_limiter or LocalRateLimiter(context.clock)
+def _create_default_rate_limit(context: FrameworkContext) -> DefaultRateLimit:
+    limiter = context.safeguards.get(LocalRateLimiter)(context.clock)
     return DefaultRateLimit(limiter, context.settings.rate_limit_per_10s)
 
 

@@ -26,11 +26,11 @@ from dockyard.errors import DockyardError
 from dockyard.http.app import require_owned_keys
 from dockyard.http.problem_details import on_dockyard_error, to_http_status, to_problem_response
 from dockyard.http.server import HttpServer
-from dockyard.runtime import failpoints
-from dockyard.runtime.request_metadata import BACKGROUND_METADATA, use_request_metadata
-from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_settings
-from dockyard.runtime.sockets import bind_http
+from dockyard.network.sockets import bind_http
+from dockyard.process import failpoints
+from dockyard.request.metadata import BACKGROUND_METADATA, use_request_metadata
 from dockyard.service.serve import ServiceComponents, create_admin_options, run_components
+from dockyard.settings import InvalidSettingsError, ServiceSettings, load_settings
 from dockyard.telemetry.logs import create_json_handler
 from dockyard.telemetry.tracer_provider import create_tracer_provider, is_exporter_configured
 

@@ -7,9 +7,9 @@ from fastapi import APIRouter, Query
 from sqlalchemy import text
 
 from dockyard.auth.routes import OPERATORS
-from dockyard.core.context import TIME_OFFSET_PATH, ServiceContext
+from dockyard.context.framework_context import TIME_OFFSET_PATH, FrameworkContext
 from dockyard.errors import InvalidRequestError, NotFoundError, RejectedError
-from dockyard.runtime import failpoints
+from dockyard.process import failpoints
 
 # A failpoint that a test has forgotten must not kill the process much later.
 ARMED_SECONDS_MAX = 600.0
@@ -19,14 +19,14 @@ REJECTING_PREFIX = "saga.before-call:"
 SELECT_TIME_OFFSET = text("SELECT coalesce(max(seconds), 0) FROM dockyard.time_offset")
 
 
-async def load_time_offset(context: ServiceContext) -> None:
+async def load_time_offset(context: FrameworkContext) -> None:
     """Read by how much a test has advanced the system's time. Without a development key, that is ignored."""
     if context.settings.auth_development_key:
         async with context.database.read() as connection:
             context.time_offset = timedelta(seconds=await connection.scalar(SELECT_TIME_OFFSET))
 
 
-def create_fault_router(context: ServiceContext) -> APIRouter:
+def create_fault_router(context: FrameworkContext) -> APIRouter:
     """Create the routes for a running service."""
     routes = APIRouter(dependencies=OPERATORS, include_in_schema=False)
 

@@ -1,10 +1,10 @@
 """The lifecycle of a service process: startup, serving, graceful shutdown and exit codes.
 
 A running service stops only on a signal, or on an error that restarting a background task cannot fix (see
-`dockyard.runtime.background_tasks`). A startup failure is reported in one sentence. See ADR 13 and ADR 22.
+`dockyard.process.background_tasks`). A startup failure is reported in one sentence. See ADR 13 and ADR 22.
 
 Exit codes: 0 for a requested shutdown, 2 for invalid settings, 3 for a problem in the environment (a port, the database
-or its schema), and 1 for anything else, including a shutdown that hung (see `dockyard.runtime.shutdown_watchdog`).
+or its schema), and 1 for anything else, including a shutdown that hung (see `dockyard.process.shutdown_watchdog`).
 """
 
 import asyncio
@@ -27,15 +27,17 @@ from fastapi import FastAPI
 from opentelemetry import trace
 from sqlalchemy import MetaData
 
+from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError, StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
-from dockyard.runtime import failpoints
-from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
-from dockyard.runtime.certificates import get_certificate_store
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.memory_budget import MIB
-from dockyard.runtime.service_module import find_service_module
-from dockyard.runtime.settings import (
+from dockyard.network.certificates import get_certificate_store
+from dockyard.network.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
+from dockyard.process import failpoints
+from dockyard.process.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
+from dockyard.process.service_module import find_service_module
+from dockyard.process.shutdown_watchdog import ShutdownWatchdog
+from dockyard.request.memory_budget import MIB
+from dockyard.settings import (
     DatabaseSettings,
     InvalidSettingsError,
     ServiceSettings,
@@ -43,8 +45,6 @@ from dockyard.runtime.settings import (
     load_settings,
     split_list,
 )
-from dockyard.runtime.shutdown_watchdog import ShutdownWatchdog
-from dockyard.runtime.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 from dockyard.telemetry.tracing import UNTRACED, use_context
@@ -136,7 +136,7 @@ def exit_if_run_directly(name: str) -> None:
 def load_definition(package: str) -> ServiceDefinition[Any]:
     """Import a package's module `main`, or a plain module, and return the definition of the service in it."""
     module = import_module(find_service_module(package))
-    definition: ServiceDefinition[Any] = module.service.process
+    definition: ServiceDefinition[Any] = module.service.registry.process
     return definition
 
 

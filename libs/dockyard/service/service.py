@@ -1,10 +1,8 @@
 """The declaration of a service, from which its process is built."""
 
-import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
-from functools import cached_property
 from pathlib import Path
 from typing import Any, Generic, Never, TypeVar, cast, overload
 
@@ -14,31 +12,30 @@ from fastapi import FastAPI
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard.choreography.admin import ChoreographySource
+from dockyard.admin.types import DistributedTransactionSource
 from dockyard.choreography.declarations import Rule, get_publications
-from dockyard.choreography.runner import RuleRunner
+from dockyard.choreography.reactions import RuleRunner
 from dockyard.choreography.tracker import ChoreographyTracker
-from dockyard.core.context import ServiceContext, commit_failpoints, open_context
-from dockyard.core.joined_unit import join_session
-from dockyard.db.roles import warn_about_excess_privileges
+from dockyard.clock import Clock, SystemClock
+from dockyard.commands.command_handler import CommandHandler
+from dockyard.context.joined_unit import join_session
+from dockyard.context.service_context import ServiceContext
+from dockyard.context.unit_of_work import open_unit
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
-from dockyard.erasure.eraser import Eraser, ErasureFunction, StoredTypes, erasure_failpoints
+from dockyard.erasure.eraser import Eraser, ErasureFunction, erasure_failpoints
 from dockyard.erasure.older_data import restart_saga_search
 from dockyard.errors import StartupError
-from dockyard.eventsourcing.admin import ProjectionAdmin
-from dockyard.eventsourcing.aggregate import Aggregate, definition_of
+from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.eventsourcing.history_api import history_router
 from dockyard.eventsourcing.projection import Applier, Projection, for_each_batch, for_each_event
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
 from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.repository import Repository
-from dockyard.execution.executor import HandlerOptions
-from dockyard.execution.signatures import check_handler, name_of
+from dockyard.handlers.executor import HandlerOptions
+from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.http.json_bodies import DEFAULT_JSON_LIMITS, JsonLimits
-from dockyard.messaging.dead_letters import dead_letter_router
 from dockyard.messaging.external_subscriber import ExternalHandler, ExternalSubscription
-from dockyard.messaging.service_messaging import ServiceMessaging
 from dockyard.messaging.subscriptions import (
     BatchEventHandler,
     EventHandler,
@@ -48,17 +45,12 @@ from dockyard.messaging.subscriptions import (
     invoke_per_event,
 )
 from dockyard.messaging.topics import Topic
-from dockyard.participant.action import Action
+from dockyard.participant.action import Action, ActionLabels
 from dockyard.participant.action_handler import ActionHandler, RequestHandler
-from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.commands import CommandHandler
 from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunction, ExternalActionHandler
 from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
-from dockyard.participant.external.resolution import resolution_router
-from dockyard.participant.runtime import RegisteredAction
-from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
-from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer, trail_router
-from dockyard.personal_data import marked_fields, refuse_personal_data
+from dockyard.process.background_tasks import BackgroundTask
+from dockyard.process.failpoints import declare_failpoints
 from dockyard.resilience.admission import AdmissionController, ReplayCheck
 from dockyard.resilience.admission_http import (
     RateLimit,
@@ -68,66 +60,28 @@ from dockyard.resilience.admission_http import (
 )
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_options import check_http_options
-from dockyard.runtime.background_tasks import BackgroundTask
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.failpoints import declare_failpoints
-from dockyard.runtime.settings import ServiceSettings
-from dockyard.saga.admin.http_api import transaction_router
-from dockyard.saga.admin.types import DistributedTransactionSource
 from dockyard.saga.builder import Saga
-from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
-from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
-from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
+from dockyard.saga.coordinator import Coordinator
 from dockyard.service import embedding
 from dockyard.service.apis import DeclaredServicer, ServiceApis
-from dockyard.service.fault_routes import load_time_offset
+from dockyard.service.registry import Resource, ServiceRegistry
 from dockyard.service.serve import (
-    ServiceComponents,
-    ServiceDefinition,
     exit_if_run_directly,
     migrate_service,
     open_task_group,
 )
-from dockyard.timers.http_api import timer_router
+from dockyard.settings import ServiceSettings
 from dockyard.timers.schedules import Schedule, ScheduleHandler
 from dockyard.transaction import Transaction
-from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
-from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
 
 S = typing_extensions.TypeVar("S", bound=ServiceSettings, default=ServiceSettings)
 T = TypeVar("T")
 A = TypeVar("A", bound=Aggregate)
 RequestT = TypeVar("RequestT")
 ResultT = TypeVar("ResultT")
-ActionT = TypeVar("ActionT", bound=RegisteredAction[Any, Any])
 HandlerT = TypeVar("HandlerT", bound=EventHandler)
 BatchHandlerT = TypeVar("BatchHandlerT", bound=BatchEventHandler)
 ExternalHandlerT = TypeVar("ExternalHandlerT", bound=ExternalHandler)
-
-
-class Resource(Generic[T]):
-    """A handle to an object that exists while its service runs. Call the handle to get the object."""
-
-    def __init__(self, name: str, open_value: Callable[[ServiceContext], Any]) -> None:
-        self._name = name
-        self._open_value = open_value
-        self._values: list[T] = []
-
-    def __call__(self) -> T:
-        """Return the object. Raises `RuntimeError` if the service is not running, or has not opened it yet."""
-        if not self._values:
-            raise RuntimeError(f"{self._name} is not open: resources open at startup, in the order of declaration")
-        return self._values[0]
-
-    async def open(self, context: ServiceContext) -> None:
-        """Create the object. The service calls this at startup."""
-        context.exit_stack.callback(self._values.clear)
-        if inspect.isasyncgenfunction(self._open_value):
-            value = await context.exit_stack.enter_async_context(asynccontextmanager(self._open_value)(context))
-        else:
-            value = self._open_value(context)
-        self._values.append(await value if inspect.iscoroutine(value) else value)
 
 
 class Service(Generic[S]):
@@ -151,7 +105,7 @@ class Service(Generic[S]):
         admin_app: The FastAPI application for operators, which is served on its own port.
         settings_class: `settings`, with the prefix of this service's variables.
         choreography_rules: The rules that were passed to `choreography`, for `validate_rules`.
-        imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
+        registry: What has been declared, for the framework and its tools.
     """
 
     def __init__(
@@ -170,44 +124,21 @@ class Service(Generic[S]):
             settings = embedding.with_embedded_defaults(settings)
         else:
             exit_if_run_directly(name)
-        self._is_embedded = embedded
         self.name = name
         self.metadata = metadata
         self.migrations = migrations
         namespace = {"model_config": {"env_prefix": f"DOCKYARD_{name.upper()}_"}, "__module__": settings.__module__}
         self.settings_class = cast(type[S], type(settings.__name__, (settings,), namespace))
-        self._apis = ServiceApis(name, description, app_options or {}, json_limits, lambda: self.context)
-        self.app: FastAPI = self._apis.app
-        self.admin_app: FastAPI = self._apis.admin_app
-        self._resources: list[Resource[Any]] = []
-        self._repositories: dict[type[Aggregate], Repository[Any]] = {}
-        self._actions: dict[str, RegisteredAction[Any, Any]] = {}
-        self._handler_names: set[str] = set()
-        self._erasure_function: ErasureFunction | None = None
-        self._commands: list[CommandHandler[Any, Any]] = []
-        self._sagas: list[CompiledSaga] = []
-        self._context: ServiceContext | None = None
+        apis = ServiceApis(name, description, app_options or {}, json_limits, lambda: self.registry.context)
+        self.registry = ServiceRegistry(name, self.settings_class, migrations, metadata, apis, is_embedded=embedded)
+        self.app: FastAPI = apis.app
+        self.admin_app: FastAPI = apis.admin_app
         self.choreography_rules: Sequence[Rule] = ()
-        self.imported_types: dict[str, type] = {}
-        self._messaging = ServiceMessaging(name)
-        self.resource(self._messaging.start)
-        self.admin_app.include_router(dead_letter_router(lambda: self.context))
-        self.admin_app.include_router(resolution_router(lambda: self.context))
-        self.admin_app.include_router(timer_router(lambda: self.context.database))
-        self.resource(self._apis.reset_load_protection)
-        declare_failpoints(*commit_failpoints(name))
 
     @property
     def context(self) -> ServiceContext:
         """The infrastructure of the running service. Raises `RuntimeError` if the service is not running."""
-        if self._context is None:
-            remedy = (
-                "enter `service.lifespan(app)` in the application's lifespan"
-                if self._is_embedded
-                else "use it in a route or a handler, and in a test enter `service.running(settings)` first"
-            )
-            raise RuntimeError(f"the service {self.name} is not running: {remedy}")
-        return self._context
+        return self.registry.context
 
     @property
     def settings(self) -> S:
@@ -234,7 +165,8 @@ class Service(Generic[S]):
                 handlers, or if it commits inside the block.
         """
         refuse_inside_transaction("open `service.transaction()`", "use that transaction's `tx` instead")
-        async with self.context.unit() if session is None else join_session(self.context, session) as unit:
+        context = self.registry.context
+        async with open_unit(context) if session is None else join_session(context, session) as unit:
             with unit.connection.guard.inside():
                 yield Transaction(unit)
 
@@ -260,9 +192,7 @@ class Service(Generic[S]):
             open_value: A class or function that takes the `ServiceContext` and returns the object. An async generator
                 yields it instead, and cleans up after the `yield`.
         """
-        resource: Resource[Any] = Resource(getattr(open_value, "__name__", "a resource"), open_value)
-        self._resources.append(resource)
-        return resource
+        return self.registry.add_resource(open_value)
 
     def background(self, task: BackgroundTask) -> BackgroundTask:
         """Run a coroutine function on every replica until shutdown. It is restarted with backoff if it stops."""
@@ -301,7 +231,9 @@ class Service(Generic[S]):
             ValueError: If the action belongs to another service, or is already implemented.
         """
         options = HandlerOptions(action.timeout_seconds if timeout_seconds is None else timeout_seconds, group_commit)
-        return lambda handler: self.add_action(ActionHandler(lambda: self.context, action, handler, labels, options))
+        return lambda handler: self.registry.add_action(
+            ActionHandler(lambda: self.registry.context, action, handler, labels, options)
+        )
 
     def external_action(
         self,
@@ -336,9 +268,9 @@ class Service(Generic[S]):
             ValueError: If the action belongs to another service, or is already implemented.
         """
         options = HandlerOptions(hook_timeout_seconds, group_commit)
-        return lambda function: self.add_action(
+        return lambda function: self.registry.add_action(
             ExternalActionHandler(
-                lambda: self.context,
+                lambda: self.registry.context,
                 action,
                 function,
                 labels,
@@ -358,81 +290,23 @@ class Service(Generic[S]):
         """
         if arguments:
             raise TypeError("the decorator needs parentheses: write `@service.erasure()`")
+        registry = self.registry
 
         async def erase_personal_data(call: ExternalCall, request: ErasureRequest) -> ErasureResult:
-            return await Eraser(self.context, self._list_stored_types(), self._erasure_function).erase(request)
+            return await Eraser(registry.context, registry.list_stored_types(), registry.erasure_function).erase(
+                request
+            )
 
         def register(function: ErasureFunction) -> ErasureFunction:
             check_handler(function, "tx", "request")
-            self._erasure_function = function
+            registry.erasure_function = function
             return function
 
         action = erase_action(self.name)
         self.external_action(action, concurrent_attempts=True, key_lifetime=None)(erase_personal_data)
-        self.resource(restart_saga_search)
+        self.registry.add_resource(restart_saga_search)
         declare_failpoints(*erasure_failpoints(self.name))
         return register
-
-    def _list_stored_types(self) -> StoredTypes:
-        topics = (*self.published_topics, *self.subscribed_events)
-        events = {f"{topic.name}:{topic.codec(event).name}": event for topic in topics for event in topic.events}
-        return StoredTypes(
-            aggregates={definition_of(cls).name: cls for cls in self._repositories},
-            messages=events | self.imported_types,
-            timers={item.name: item.request_type for item in self._commands if isinstance(item.request_type, type)},
-            sagas=[(saga.plan.name, saga.declaration.input_codec.type) for saga in self._sagas],
-            actions={name: registered.action.request_codec.type for name, registered in self._actions.items()},
-        )
-
-    def check_personal_data(self) -> None:
-        """Check that an erasure can reach all marked fields of this service. Startup and `dockyard check` call this.
-
-        Raises:
-            StartupError: If the service lacks `erasure`, or a saga that erases has a marked field in its input.
-            TypeError: If a result has a marked field.
-        """
-        self._require_erasure()
-        self._refuse_personal_results()
-
-    def _require_erasure(self) -> None:
-        marked = self._list_stored_types().find_marked()
-        if marked and erase_action(self.name).name not in self._actions:
-            raise StartupError(
-                f"{self.name} can store the personal data in {marked[0].__name__}, but could not erase it:"
-                " call `service.erasure()`, and add `erase_action` for this service to the saga that erases"
-            )
-        for saga in self._sagas:
-            is_erasing = any(activity.action is erase_action(self.name) for activity in saga.remote_activities)
-            if is_erasing and marked_fields(saga.declaration.input_codec.type):
-                raise StartupError(
-                    f"the saga {saga.plan.name} would wait for its own end, because it erases personal data and has"
-                    " some in its input: start the erasure as a second saga, whose input has only ids"
-                )
-
-    def _refuse_personal_results(self) -> None:
-        """Repeat the check of each declaration, which cannot see the marks in a class that is defined later."""
-        results = [
-            *((name, registered.action.result_codec.type) for name, registered in self._actions.items()),
-            *((command.name, command.result_type) for command in self._commands),
-            *((step.name, step.result_codec.type) for saga in self._sagas for step in saga.plan.steps),
-        ]
-        for name, result_type in results:
-            refuse_personal_data(result_type, f"the result of {name}")
-
-    def add_action(self, registered: ActionT) -> ActionT:
-        """Register an implementation of an action. `action` and its variants call this."""
-        action = registered.action
-        if action.participant != self.name:
-            raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")
-        self._reserve_name(action.name)
-        if not self._actions:
-            self.add_servicer(
-                PARTICIPANT_SERVICE, lambda: create_servicer(self.context), add_ParticipantServiceServicer_to_server
-            )
-            self.app.include_router(trail_router(self.name, lambda: self.context))
-        self._actions[action.name] = registered
-        self.resource(registered.start)
-        return registered
 
     def command(
         self,
@@ -466,16 +340,16 @@ class Service(Generic[S]):
 
         def register(handler: RequestHandler[RequestT, ResultT]) -> CommandHandler[RequestT, ResultT]:
             command = CommandHandler(
-                lambda: self.context,
+                lambda: self.registry.context,
                 handler,
                 options,
                 name=name,
                 ordering_key=ordering_key,
                 reject_concurrent=reject_concurrent,
             )
-            self._reserve_name(command.name)
-            self._commands.append(command)
-            self.resource(command.start)
+            self.registry.reserve_name(command.name)
+            self.registry.commands.append(command)
+            self.registry.add_resource(command.start)
             return command
 
         return register
@@ -501,17 +375,11 @@ class Service(Generic[S]):
 
         def register(handler: ScheduleHandler) -> ScheduleHandler:
             schedule = Schedule(handler, cron, timezone, name, timeout_seconds)
-            self._reserve_name(schedule.name)
-            self.resource(schedule.start)
+            self.registry.reserve_name(schedule.name)
+            self.registry.add_resource(schedule.start)
             return handler
 
         return register
-
-    def _reserve_name(self, name: str) -> None:
-        """Check that the name of an action or command is unique, because it scopes their idempotency records."""
-        if name in self._handler_names:
-            raise ValueError(f"{self.name} already has an action or command named {name}")
-        self._handler_names.add(name)
 
     def coordinator(
         self,
@@ -534,57 +402,7 @@ class Service(Generic[S]):
         Raises:
             ValueError: If a saga's declaration is invalid.
         """
-        if any(servicer.name == COORDINATOR_SERVICE for servicer in self._apis.servicers):
-            raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas at once")
-        choreographed = [step.action for tracker in choreographies for step in tracker.steps]
-        compiled = compile_sagas(self.name, sagas, choreographed)
-        for tracker in choreographies:
-            self.resource(tracker._open)
-        if choreographies:
-            transactions = ChoreographySource(lambda: self.context, choreographies, transactions)
-        participants = [action.participant for action in choreographed]
-        running = self.resource(lambda context: open_coordinator(context, compiled, transactions, participants))
-        for step in list_external_steps(compiled.values()):
-            step_action = ExternalStepAction(lambda: self.context, lambda: running().runtime, step)
-            self._reserve_name(step_action.action.name)
-            self.resource(step_action.start)
-        self._apis.readiness_checks.append(lambda: running().runtime.isolation.check())  # noqa: PLW0108  (late binding)
-        self.admin_app.include_router(transaction_router(lambda: running().admin))
-        self.add_servicer(
-            COORDINATOR_SERVICE, lambda: OutcomeServicer(running().outcomes), add_CoordinatorServiceServicer_to_server
-        )
-        self._sagas += compiled.values()
-        return Coordinator(compiled, running)
-
-    @property
-    def declared_actions(self) -> Sequence[RegisteredAction[Any, Any]]:
-        """The actions that the service implements, for `dockyard check`."""
-        return tuple(self._actions.values())
-
-    @property
-    def declared_commands(self) -> Sequence[CommandHandler[Any, Any]]:
-        """The service's commands, for `dockyard check`."""
-        return tuple(self._commands)
-
-    @property
-    def declared_sagas(self) -> Sequence[CompiledSaga]:
-        """The versions and variants of the sagas that the service coordinates, for `dockyard check`."""
-        return tuple(self._sagas)
-
-    @property
-    def declared_external_subscribers(self) -> Sequence[str]:
-        """The queues of the service's external subscribers, as ``external:TOPIC:NAME``, for `dockyard check`."""
-        return tuple(self._messaging.external)
-
-    @property
-    def published_topics(self) -> Sequence[Topic]:
-        """The topics that the service has declared with `publishes` or in its choreography rules."""
-        return tuple(self._messaging.published)
-
-    @property
-    def subscribed_events(self) -> Mapping[Topic, Sequence[type]]:
-        """The event types for which the service has a handler or a choreography rule, by topic."""
-        return {topic: self._messaging.list_event_types(topic) for topic in self._messaging.subscriptions}
+        return self.registry.add_coordinator(sagas, choreographies, transactions)
 
     def publishes(self, *topics: Topic) -> None:
         """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.
@@ -593,7 +411,7 @@ class Service(Generic[S]):
             ValueError: If a topic does not list this service among its publishers.
         """
         for topic in topics:
-            self._messaging.add_published(topic)
+            self.registry.messaging.add_published(topic)
 
     def subscribe(
         self,
@@ -628,7 +446,7 @@ class Service(Generic[S]):
             invoke = invoke_per_event(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), False)]
             invoke = tracker.follow(topic, types, invoke) if tracker else invoke
-            self._messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
+            self.registry.messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
             return handler
 
         return register
@@ -654,7 +472,7 @@ class Service(Generic[S]):
             invoke = invoke_per_batch(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), True)]
             invoke = tracker.follow(topic, types, invoke) if tracker else invoke
-            self._messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
+            self.registry.messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
             return handler
 
         return register
@@ -697,19 +515,19 @@ class Service(Generic[S]):
         def register(handler: ExternalHandlerT) -> ExternalHandlerT:
             selector = EventSelector(topic, (event_type, *more_types), when)
             subscription = ExternalSubscription(name, selector, handler, timeout_seconds, concurrency_max)
-            self._messaging.add_external(subscription)
+            self.registry.messaging.add_external(subscription)
             return handler
 
         return register
 
     def repository(self, cls: type[A]) -> Repository[A]:
         """Declare read access to the event-sourced aggregates of one class: state, history and waiting for changes."""
-        if not self._repositories:
-            self.admin_app.include_router(history_router(self._repositories))
-        if cls not in self._repositories:
-            self._repositories[cls] = Repository(cls, lambda: self.context)
-            self.resource(self._repositories[cls].open)
-        return self._repositories[cls]
+        if not self.registry.repositories:
+            self.admin_app.include_router(history_router(self.registry.repositories))
+        if cls not in self.registry.repositories:
+            self.registry.repositories[cls] = Repository(cls, lambda: self.registry.context)
+            self.registry.add_resource(self.registry.repositories[cls].open)
+        return self.registry.repositories[cls]
 
     def projection(
         self,
@@ -753,16 +571,10 @@ class Service(Generic[S]):
         handler: Callable[..., Awaitable[None]],
         applier: Applier,
     ) -> Projection:
-        projection = Projection(name or name_of(handler), of, tables, handler, applier, lambda: self.context)
-        self._projection_admin.add(projection)
-        self.resource(projection.open)
+        projection = Projection(name or name_of(handler), of, tables, handler, applier, lambda: self.registry.context)
+        self.registry.projection_admin.add(projection)
+        self.registry.add_resource(projection.open)
         return projection
-
-    @cached_property
-    def _projection_admin(self) -> ProjectionAdmin:
-        admin = ProjectionAdmin(lambda: self.context)
-        self.admin_app.include_router(admin.create_router())
-        return admin
 
     def choreography(self, rules: Sequence[Rule], *, coordinator: str = "") -> None:
         """Take part in choreographed sagas: subscribe to the rules' events, run their actions and publish the outcomes.
@@ -786,11 +598,11 @@ class Service(Generic[S]):
             self.publishes(publish.topic)
             publish.topic.check_publisher(self.name, publish.event_type)
         for subscription in runner.create_subscriptions(self._has_group_commit):
-            self._messaging.add_subscription(subscription)
-        self.resource(lambda context: runner.start(context, self._actions))
+            self.registry.messaging.add_subscription(subscription)
+        self.registry.add_resource(lambda context: runner.start(context, self.registry.actions))
 
     def _has_group_commit(self, action: str) -> bool:
-        return action in self._actions and self._actions[action].options.group_commit
+        return action in self.registry.actions and self.registry.actions[action].options.group_commit
 
     def http_client(self, peer: str, **options: Any) -> "Resource[httpx.AsyncClient]":
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
@@ -884,7 +696,7 @@ class Service(Generic[S]):
             create: The servicer's class, or a function that returns the servicer. It is called at startup.
             register: The generated function `add_…Servicer_to_server`.
         """
-        self._apis.servicers.append(DeclaredServicer(name, create, register))
+        self.registry.apis.servicers.append(DeclaredServicer(name, create, register))
 
     @asynccontextmanager
     async def running(
@@ -892,7 +704,6 @@ class Service(Generic[S]):
         settings: S,
         *,
         clock: Clock | None = None,
-        safeguards: SafeguardFactories = ALL_SAFEGUARDS,
         background_tasks: bool = True,
     ) -> AsyncIterator[ServiceContext]:
         """Run the service in the current event loop without listening on any port, for tests and scripts.
@@ -900,15 +711,15 @@ class Service(Generic[S]):
         The database must be migrated. Call `app` through `httpx.ASGITransport`. For tokens, create a
         `dockyard.auth.DevelopmentIssuer`, and put its `public_key` into the setting `auth_development_key`.
         """
-        async with self._open(settings, clock or SystemClock(), safeguards) as context:
+        async with self.registry.open(settings, clock or SystemClock()) as context:
             try:
                 async with open_task_group() as group:
-                    tasks = [group.create_task(_await(task)) for task in context.tasks if background_tasks]
+                    tasks = [group.create_task(_await(task)) for task in context.lifecycle.tasks if background_tasks]
                     yield context
                     for task in tasks:
                         task.cancel()
             finally:
-                for drain in context.drain_hooks:
+                for drain in context.lifecycle.drain_hooks:
                     await drain()
 
     @asynccontextmanager
@@ -928,59 +739,16 @@ class Service(Generic[S]):
             InvalidSettingsError: If a setting is missing, unknown or invalid.
             StartupError: If the service is not embedded, a route is unsafe, or its database or a port is not usable.
         """
-        if not self._is_embedded:
+        if not self.registry.is_embedded:
             raise StartupError(f"to run {self.name} in your own application, pass `embedded=True` to `Service`")
         values = embedding.load_embedded_settings(self.settings_class, settings)
         with embedding.fill_in_telemetry(self.name, values), embedding.attach(app, self.app, values):
             if migrate:
-                await migrate_service(self.process, values)
-            async with self._build(values) as components, embedding.run_embedded(values, components):
-                if self._sagas:
+                await migrate_service(self.registry.process, values)
+            async with self.registry.build(values) as components, embedding.run_embedded(values, components):
+                if self.registry.sagas:
                     await embedding.wait_for_lease(self.context.membership)
                 yield
-
-    @property
-    def process(self) -> ServiceDefinition[S]:
-        """The definition from which `python -m dockyard` runs or migrates the service."""
-        return ServiceDefinition(
-            self.name, self.settings_class, self.migrations, self._build, self.metadata, self._is_embedded
-        )
-
-    @asynccontextmanager
-    async def _open(self, settings: S, clock: Clock, safeguards: SafeguardFactories) -> AsyncIterator[ServiceContext]:
-        if self._context is not None:
-            raise RuntimeError(f"the service {self.name} is already running in this process")
-        try:
-            async with open_context(self.name, settings, clock, safeguards) as self._context:
-                self.check_personal_data()
-                await self._check_schema()
-                await load_time_offset(self.context)
-                for resource in self._resources:
-                    await resource.open(self.context)
-                await self._apis.protect(self.context, is_embedded=self._is_embedded)
-                yield self.context
-        finally:
-            self._context = None
-
-    async def _check_schema(self) -> None:
-        from dockyard.db import schema  # noqa: PLC0415  (loads Alembic)
-
-        schema.require_migrations(self.name, self.migrations)
-        try:
-            await schema.check_schema(self.context.database, self.migrations, self.name)
-        except schema.SchemaMismatchError as error:
-            if self._is_embedded:
-                error.add_note("To migrate at startup, pass `migrate=True` to `service.lifespan`.")
-            raise
-
-    @asynccontextmanager
-    async def _build(
-        self, settings: S, safeguards: SafeguardFactories = ALL_SAFEGUARDS
-    ) -> AsyncIterator[ServiceComponents]:
-        async with self._open(settings, SystemClock(), safeguards) as context:
-            if not self._is_embedded:  # The roles of an application's database are its own choice.
-                await warn_about_excess_privileges(context.database)
-            yield self._apis.create_components(context)
 
 
 async def _await(task: BackgroundTask) -> None:

@@ -57,7 +57,7 @@ BREAKER_OPEN = Gauge(names.METRIC_BREAKER_OPEN, "1 while the circuit breaker is 
 BREAKER_TRANSITIONS = Counter(
     names.METRIC_BREAKER_TRANSITIONS, "Changes of the circuit breaker's state, by new state", ("peer", "state")
 )
-# Set through `dockyard.runtime.lag_registry`, so that a lag keeps growing between reports.
+# Set through `dockyard.process.lag_registry`, so that a lag keeps growing between reports.
 LAG_SECONDS = Gauge(
     names.METRIC_LAG_SECONDS, "Seconds since the component was last known to be up to date", ("component",)
 )

@@ -6,8 +6,8 @@ from typing import Any, Self, TypeAlias
 import grpc
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.participant.action import Action
-from dockyard.runtime.clock import SystemClock
 from dockyard.testing.running_system import TEST_CALLER, TIMEOUT_SECONDS, RunningSystem
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from dockyard_cli.local.polling import pause

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
-from dockyard.execution.signatures import name_of
+from dockyard.handlers.signatures import name_of
 
 if TYPE_CHECKING:
     from dockyard.testing.running_system import RunningSystem

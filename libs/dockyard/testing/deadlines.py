@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from datetime import timedelta
 from typing import Any
 
-from dockyard.audit.runner import wait_until_settled
+from dockyard.audit.scan import wait_until_settled
 from dockyard.db import postgres
 from dockyard.errors import check_timedelta
 from dockyard.service.fault_routes import SELECT_TIME_OFFSET

@@ -8,7 +8,7 @@ from typing import Any, Generic, TypeVar
 
 import pytest
 
-from dockyard.core.context import commit_failpoints
+from dockyard.context.framework_context import commit_failpoints
 from dockyard.participant.action import Action
 from dockyard.testing.action_client import CONFIRM, DO, UNDO, ActionClient, Operation
 from dockyard.testing.running_system import RunningSystem

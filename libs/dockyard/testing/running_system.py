@@ -17,11 +17,11 @@ from sqlalchemy import Executable, Row, text
 
 from dockyard.audit.databases import Databases, UnknownServiceError, open_databases
 from dockyard.audit.findings import Checked, Finding, Invariant
-from dockyard.audit.runner import AuditReport, audit, wait_until_settled
+from dockyard.audit.scan import AuditReport, audit, wait_until_settled
 from dockyard.auth.identity import OPERATOR
-from dockyard.core.context import TIME_OFFSET_PATH
-from dockyard.runtime.clock import IdGenerator, SystemClock
-from dockyard.runtime.failpoints import FAILPOINT_PATH
+from dockyard.clock import IdGenerator, SystemClock
+from dockyard.context.framework_context import TIME_OFFSET_PATH
+from dockyard.process.failpoints import FAILPOINT_PATH
 from dockyard.service.fault_routes import SELECT_TIME_OFFSET
 from dockyard.testing.crash_sweep import Scenario, sweep
 from dockyard.testing.deadlines import advance_deadlines, end_attempts

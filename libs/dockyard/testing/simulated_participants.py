@@ -11,8 +11,8 @@ import pytest
 
 from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import DockyardError, InDoubtError, PendingError, RejectedError, UnavailableError
-from dockyard.execution.barrier import Operation
-from dockyard.execution.signatures import name_of
+from dockyard.handlers.signatures import name_of
+from dockyard.idempotency.barrier import Operation
 from dockyard.saga.compiler import DECISION_STEPS, CompiledSaga
 from dockyard.saga.definition import Activity, LocalActivity, OtherSteps, RemoteActivity, Step, StepKind, WaitActivity
 from dockyard.saga.run import SagaRun, SagaStep

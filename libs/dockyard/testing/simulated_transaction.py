@@ -8,16 +8,16 @@ from typing import Any, NoReturn, TypeVar, cast
 
 import pytest
 
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.clock import IdGenerator
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.eventsourcing.aggregate import Aggregate, take_pending
 from dockyard.eventsourcing.tracking import check_new, check_version
 from dockyard.messaging.event_envelopes import check_key
 from dockyard.messaging.outbox import encode_event
 from dockyard.messaging.topics import Topic
 from dockyard.payloads import find_change
-from dockyard.runtime.clock import IdGenerator
+from dockyard.saga.coordinator_runtime import NewSaga
 from dockyard.saga.postgres_log import id_reused_error
-from dockyard.saga.runtime import NewSaga
 from dockyard.timers.scheduler import TimerCommand, check_due_time, encode_timer
 from dockyard.transaction import Transaction
 

@@ -10,13 +10,14 @@ from typing import Any, TypeVar, cast
 import pytest
 from msgspec.structs import replace
 
+from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import check_timedelta
 from dockyard.eventsourcing.aggregate import Aggregate
-from dockyard.execution.barrier import Operation
-from dockyard.execution.signatures import name_of
-from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.handlers.signatures import name_of
+from dockyard.idempotency.barrier import Operation
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal
 from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.coordinator_runtime import NewSaga
 from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Decision, LocalActivity, RemoteActivity
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import (
@@ -31,7 +32,6 @@ from dockyard.saga.log_entries import (
     WokeUp,
 )
 from dockyard.saga.run import Failure, PendingStep, SagaStep, StepResults, to_abort_failure
-from dockyard.saga.runtime import NewSaga
 from dockyard.saga.selection import apply_selections
 from dockyard.saga.state_machine import (
     SagaState,
@@ -39,10 +39,10 @@ from dockyard.saga.state_machine import (
     WriteLogInstruction,
     apply,
     apply_outage_wait,
+    describe_state,
     next_instructions,
 )
 from dockyard.saga.step_invoker import SagaParticipant, StepInvoker
-from dockyard.saga.timeline import describe_state
 from dockyard.saga.waits import SignalOutcome
 from dockyard.testing.simulated_participants import ScriptedParticipants
 from dockyard.testing.simulated_transaction import ScheduledTimer, Store, VirtualClock

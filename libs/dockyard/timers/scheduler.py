@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import check_timedelta
 from dockyard.jobs.queue import JobQueue
 from dockyard.jobs.table import JobReplacement, replace_job
@@ -48,7 +48,7 @@ class Scheduler:
         commands: The service's commands by name.
     """
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._service = context.name
         self.commands: dict[str, TimerCommand[Any]] = {}
 

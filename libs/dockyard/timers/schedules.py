@@ -13,12 +13,12 @@ import msgspec
 from cronsim import CronSim, CronSimError
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.clock import SystemClock
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import check_timeout
-from dockyard.execution.signatures import check_handler, name_of
+from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.jobs.table import Job, JobReplacement
-from dockyard.runtime.clock import SystemClock
-from dockyard.timers.runner import Firing, declare_firing
+from dockyard.timers.firing import Firing, declare_firing
 from dockyard.transaction import Transaction
 
 ScheduleHandler = Callable[[Transaction, datetime], Awaitable[object]]
@@ -59,7 +59,7 @@ class Schedule:
             problem = f"needs a cron expression and an IANA time zone, {example}, not {cron!r} in {timezone!r}"
             raise ValueError(f"the schedule {self.name} {problem}: {error}") from error
 
-    def start(self, context: ServiceContext) -> None:
+    def start(self, context: FrameworkContext) -> None:
         """Run the schedule in a service. The service calls this at startup."""
 
         async def ensure_job() -> None:
@@ -73,7 +73,7 @@ class Schedule:
 
         declare_firing(context, self._kind, self._timeout_seconds, partial(self._prepare, context), ensure_job)
 
-    def _prepare(self, context: ServiceContext, job: Job) -> Firing:
+    def _prepare(self, context: FrameworkContext, job: Job) -> Firing:
         due_at = msgspec.json.decode(job.data, type=_NextRun).due_at.astimezone(self._zone)
         next_at = self._next_after(due_at)
         successor = JobReplacement(

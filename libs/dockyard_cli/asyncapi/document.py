@@ -67,9 +67,9 @@ def describe_service(service: Service[Any]) -> ServiceEvents:
     """Describe the topics that a service uses, and what it sends to and receives from each."""
     part = ServiceEvents()
     uses: list[tuple[str, Topic, Sequence[type]]] = [
-        ("send", topic, topic.events) for topic in service.published_topics
+        ("send", topic, topic.events) for topic in service.registry.published_topics
     ]
-    uses += [("receive", topic, event_types) for topic, event_types in service.subscribed_events.items()]
+    uses += [("receive", topic, event_types) for topic, event_types in service.registry.subscribed_events.items()]
     for action, topic, event_types in uses:
         part.channels[topic.name] = _describe_channel(topic, part.schemas)
         channel = f"#/channels/{topic.name}"

@@ -40,26 +40,29 @@ def describe_contracts(
                 has_compensation=registered.missing_compensation is None,
                 has_tcc=registered.has_tcc,
             )
-            for registered in service.declared_actions
+            for registered in service.registry.actions.values()
         },
-        commands={command.name: describe_type(command.result_type) for command in service.declared_commands},
+        commands={command.name: describe_type(command.result_type) for command in service.registry.commands},
         timers=dict(_describe_timers(service)),
         sagas={
             f"{saga.plan.name} v{saga.plan.version}": _describe_saga(saga.plan, system_services)
-            for saga in service.declared_sagas
+            for saga in service.registry.sagas
         },
         aggregates={definition_of(cls).name: _describe_aggregate(cls) for cls in aggregates},
-        external_subscribers=tuple(sorted(service.declared_external_subscribers)),
+        external_subscribers=tuple(sorted(service.registry.messaging.external)),
     )
 
 
 def describe_topics(service: Service[Any]) -> dict[str, TopicContract]:
     """Describe the topics that a service publishes to or consumes."""
-    return {topic.name: _describe_topic(topic) for topic in (*service.published_topics, *service.subscribed_events)}
+    return {
+        topic.name: _describe_topic(topic)
+        for topic in (*service.registry.published_topics, *service.registry.subscribed_events)
+    }
 
 
 def _describe_timers(service: Service[Any]) -> Iterator[tuple[str, Payload]]:
-    for command in service.declared_commands:
+    for command in service.registry.commands:
         with suppress(TypeError):  # This command's request cannot be stored, so it has no timers.
             yield command.name, describe_type(command.request_codec.type)
 

@@ -83,7 +83,7 @@ def _inspect(task: InspectionTask) -> InspectionReport:
         message = f"they cannot be applied to an empty database: {describe_error(error, task.system)}"
         problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]
     try:
-        service.check_personal_data()
+        service.registry.check_personal_data()
     except (StartupError, TypeError) as error:
         return InspectionReport(contracts, topics, problems, [CheckFinding(f"{task.service}: startup", str(error))])
     return InspectionReport(contracts, topics, problems, [])

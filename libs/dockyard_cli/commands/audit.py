@@ -9,7 +9,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from dockyard.audit import audit as run_audit
-from dockyard.audit.runner import AuditReport
+from dockyard.audit.scan import AuditReport
 from dockyard_cli.api_client import find_platform
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,

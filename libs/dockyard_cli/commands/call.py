@@ -19,8 +19,8 @@ from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 from rich.console import Group, RenderableType
 
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
-from dockyard.runtime.sockets import channel_credentials
-from dockyard.runtime.urls import GRPC_NO_PROXY
+from dockyard.network.sockets import channel_credentials
+from dockyard.network.urls import GRPC_NO_PROXY
 from dockyard_cli.api_client import TOKEN_ERROR_CODES, ScopesOption, find_platform, find_platform_at
 from dockyard_cli.credentials import (
     TOKEN_ENV,

@@ -5,7 +5,7 @@ import asyncio
 import typer
 
 from dockyard.errors import InvalidRequestError, StartupError
-from dockyard.runtime.settings import InvalidSettingsError, load_settings
+from dockyard.settings import InvalidSettingsError, load_settings
 from dockyard.telemetry.logs import configure_logging
 from dockyard_cli.console import server
 from dockyard_cli.console.settings import ConsoleSettings

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 from rich.console import Group
 
-from dockyard.runtime.urls import is_host_port
+from dockyard.network.urls import is_host_port
 from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.options_and_output import (

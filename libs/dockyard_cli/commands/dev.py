@@ -11,8 +11,8 @@ from typing import Annotated
 
 import typer
 
+from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.api_client import find_platform
 from dockyard_cli.commands.up import (
     PortOffsetOption,

@@ -9,8 +9,8 @@ from typing import Annotated, Literal
 import typer
 from rich.console import Group, RenderableType
 
+from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.api_client import find_platform, not_running_message
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import install_servers as installer

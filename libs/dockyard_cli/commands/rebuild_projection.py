@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import typer
 
+from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.admin_api import AdminApi, admin_api_at, discover_services
 from dockyard_cli.api_client import AdminUrlOption, ApiResponseError, IdempotencyKeyOption, idempotency_header
 from dockyard_cli.local.polling import pause

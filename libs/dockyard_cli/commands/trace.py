@@ -10,8 +10,8 @@ from typing import Annotated, Any
 import typer
 from rich.console import Group, RenderableType
 
+from dockyard.clock import SystemClock, is_sortable_id
 from dockyard.errors import DockyardError, NotFoundError, UnavailableError
-from dockyard.runtime.clock import SystemClock, is_sortable_id
 from dockyard.telemetry import names
 from dockyard_cli.admin_api import find_coordinators, find_owner, resolve_transaction_id, transaction_path
 from dockyard_cli.api_client import ApiResponseError

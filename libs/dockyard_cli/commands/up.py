@@ -9,8 +9,8 @@ from typing import Annotated, Any
 import typer
 from rich.console import Group
 
+from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError
-from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry.logs import configure_logging
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.credentials import TOKEN_ENV, environment_token, with_admin_scheme

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import jinja2
 
-from dockyard.core.execution_mode import UNDO_WORDS
+from dockyard.execution_mode import UNDO_WORDS
 from dockyard_cli.options_and_output import format_duration
 from dockyard_cli.traces.trace_tree import name_spans
 

@@ -8,11 +8,11 @@ from typing import Any
 import httpx
 
 from dockyard.auth.issuer_keys import DISCOVERY_PATH, REFRESH_INTERVAL_SECONDS
+from dockyard.clock import Clock
 from dockyard.errors import UnavailableError
+from dockyard.network.urls import is_secure_url, proxy_for
 from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.resilience.rate_limiter import LocalRateLimiter
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.urls import is_secure_url, proxy_for
 from dockyard.telemetry.logs import get_logger
 
 TIMEOUT_SECONDS = 10.0

@@ -14,8 +14,8 @@ from urllib.parse import quote, urlencode
 from dockyard.auth import DevelopmentIssuer
 from dockyard.auth.development import LIFETIME_SECONDS
 from dockyard.auth.identity import OPERATOR, OPERATOR_READ
+from dockyard.clock import SystemClock
 from dockyard.errors import UnauthenticatedError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.credentials import os_user_name
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.remote_deployment import PlatformEndpoints

@@ -10,8 +10,8 @@ from typing import Any, Protocol
 
 import httpx
 
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.process_liveness import is_alive, is_stopped
+from dockyard.clock import Clock
+from dockyard.process.liveness import is_alive, is_stopped
 from dockyard_cli.credentials import with_admin_scheme
 from dockyard_cli.local.faults import Fault
 from dockyard_cli.local.platform import LocalPlatform

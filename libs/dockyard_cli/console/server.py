@@ -10,11 +10,11 @@ from pkgutil import resolve_name
 import httpx
 
 from dockyard.auth.tokens import open_verifier, require_issuer
+from dockyard.clock import Clock, SystemClock
 from dockyard.errors import StartupError
 from dockyard.http.server import HttpServer, HttpServerOptions
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.http_responses import no_cookies
-from dockyard.runtime.sockets import bind_http
+from dockyard.network.http_responses import no_cookies
+from dockyard.network.sockets import bind_http
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.api_client import find_platform
 from dockyard_cli.console.app import create_app

@@ -8,8 +8,8 @@ from pydantic_core import PydanticCustomError
 from pydantic_settings import SettingsConfigDict
 
 from dockyard.auth.tokens import ACCESS_TOKEN_TYPE
-from dockyard.runtime.settings import AuthSettings, split_list
-from dockyard.runtime.urls import is_secure_url
+from dockyard.network.urls import is_secure_url
+from dockyard.settings import AuthSettings, split_list
 
 _ORIGIN = r"https?://[A-Za-z0-9.-]+(:\d{1,5})?"
 _OPTIONAL_URL = rf"^({_ORIGIN}(/[A-Za-z0-9._~-]+)*)?$"

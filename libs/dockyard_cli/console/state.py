@@ -18,8 +18,8 @@ from fastapi.responses import HTMLResponse, RedirectResponse
 
 from dockyard.auth.identity import OPERATOR, OPERATOR_READ, Caller
 from dockyard.auth.tokens import TokenVerifier
+from dockyard.clock import Clock
 from dockyard.errors import UnauthenticatedError, UnavailableError
-from dockyard.runtime.clock import Clock
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.graph import lay_out
 from dockyard_cli.console.identity_provider import IdentityProvider

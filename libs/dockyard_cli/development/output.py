@@ -7,7 +7,7 @@ from itertools import cycle
 from rich.console import Console
 from rich.text import Text
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from dockyard_cli.local.logfiles import LogFollower, format_log_line, merge_by_time
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.options_and_output import print_line

@@ -7,11 +7,11 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
 
+from dockyard.clock import SystemClock
 from dockyard.db.migration_runner import acquire_migration_lock
 from dockyard.db.postgres import CONNECT_ERRORS, connect, describe_connect_error, is_unreachable
 from dockyard.db.roles import build_grant_statement, read_role
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.urls import MALFORMED_URL_MESSAGE, is_parseable_url
+from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.state import DatabaseUrls
 

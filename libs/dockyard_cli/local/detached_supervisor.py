@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.platform_home import PlatformHomeDirectory

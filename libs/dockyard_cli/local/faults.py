@@ -3,9 +3,9 @@
 import signal
 from enum import StrEnum
 
+from dockyard.clock import Clock
 from dockyard.errors import NotFoundError
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
+from dockyard.process.liveness import ProcessIdentity, is_alive
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.processes import send_signal
 

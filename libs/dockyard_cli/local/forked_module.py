@@ -16,7 +16,7 @@ from functools import cache
 from importlib import import_module
 from typing import NoReturn
 
-from dockyard.runtime import lag_registry
+from dockyard.process import lag_registry
 from dockyard.telemetry import metrics
 
 # Python ignores these signals at start-up, and `subprocess` resets them in its children.

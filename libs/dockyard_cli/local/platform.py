@@ -19,9 +19,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from dockyard.clock import Clock, SystemClock, random_fraction
 from dockyard.errors import NotFoundError, UnavailableError
-from dockyard.runtime.clock import Clock, SystemClock, random_fraction
-from dockyard.runtime.process_liveness import ProcessIdentity, is_alive
+from dockyard.process.liveness import ProcessIdentity, is_alive
 from dockyard_cli.credentials import TokenSource, bearer_headers, with_admin_scheme
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import state

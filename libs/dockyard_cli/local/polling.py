@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 
 # Initial polling interval. One check takes well under a millisecond.
 POLL_INTERVAL_SECONDS = 0.01

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
-from dockyard.runtime.process_liveness import ProcessIdentity, identify_process
+from dockyard.process.liveness import ProcessIdentity, identify_process
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import (
     ChildProcessSpec,

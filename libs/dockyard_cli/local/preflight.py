@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dockyard.errors import StartupError, UnavailableError
-from dockyard.runtime.settings import DATABASE_URL_PATTERN
-from dockyard.runtime.urls import is_parseable_url
+from dockyard.network.urls import is_parseable_url
+from dockyard.settings import DATABASE_URL_PATTERN
 from dockyard_cli.credentials import complete_peer_secrets, load_issuer
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import POSTGRES_URL_ENV, PlatformOptions

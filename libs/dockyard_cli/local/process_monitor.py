@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from dockyard.runtime.clock import Clock, random_fraction
-from dockyard.runtime.process_liveness import identify_process, is_stopped
-from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.clock import Clock, random_fraction
+from dockyard.process.liveness import identify_process, is_stopped
+from dockyard.process.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import LIVENESS_TIMEOUT_SECONDS

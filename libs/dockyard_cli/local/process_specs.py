@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from dockyard.runtime.urls import no_proxy_with_loopback
+from dockyard.network.urls import no_proxy_with_loopback
 from dockyard_cli.credentials import TOKEN_ENV
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres, redis, redis_users

@@ -1,7 +1,7 @@
 """Functions to signal other processes, wait for them, measure them, and stop those that a crashed supervisor left.
 
 A process is identified by pid and start time, because pids are reused, or by its data directory, but never by name. See
-`dockyard.runtime.process_liveness`.
+`dockyard.process.liveness`.
 """
 
 import os
@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.process_liveness import ProcessIdentity, is_alive, read_proc_stat
+from dockyard.clock import Clock
+from dockyard.process.liveness import ProcessIdentity, is_alive, read_proc_stat
 from dockyard_cli.local import postgres
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.polling import wait_until

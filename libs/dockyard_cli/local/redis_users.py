@@ -97,7 +97,7 @@ async def _connect_to_all(url: str) -> AsyncIterator[Sequence[tuple[Any, bool]]]
     # Imported lazily, because they would take a third of the import time of `dockyard up`.
     from redis.exceptions import RedisError  # noqa: PLC0415
 
-    from dockyard.runtime import redis_client, redis_sentinel  # noqa: PLC0415
+    from dockyard.network import redis_client, redis_sentinel  # noqa: PLC0415
 
     async with AsyncExitStack() as stack:
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from dockyard.runtime.process_liveness import ProcessIdentity
+from dockyard.process.liveness import ProcessIdentity
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System

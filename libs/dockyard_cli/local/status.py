@@ -14,9 +14,9 @@ from pathlib import Path
 import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.lag_registry import STALL_THRESHOLD_SECONDS
-from dockyard.runtime.process_liveness import ProcessIdentity, is_alive, is_stopped
+from dockyard.clock import Clock
+from dockyard.process.lag_registry import STALL_THRESHOLD_SECONDS
+from dockyard.process.liveness import ProcessIdentity, is_alive, is_stopped
 from dockyard.telemetry import names
 from dockyard_cli.credentials import tls_verify, with_admin_scheme
 from dockyard_cli.local.database_cluster import ClusterMember, ClusterStatus, load_cluster
@@ -63,7 +63,7 @@ class ServiceHealthMetrics:
     """Health indicators of one service process, read from its metrics.
 
     Attributes:
-        lag_seconds: Lag by component. See `dockyard.runtime.lag_registry`.
+        lag_seconds: Lag by component. See `dockyard.process.lag_registry`.
         parked: Number of items that wait for an operator, by component.
         breakers: Circuit breaker state, "open" or "closed", by peer.
         lease: The saga lease, if the process holds one.

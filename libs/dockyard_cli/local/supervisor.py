@@ -18,10 +18,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask
-from dockyard.runtime.clock import Clock
-from dockyard.runtime.process_liveness import identify_process
-from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.clock import Clock
+from dockyard.process.background_tasks import BackgroundTask, SupervisedTask
+from dockyard.process.liveness import identify_process
+from dockyard.process.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import logfiles, redis_users, state

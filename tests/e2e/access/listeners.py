@@ -12,7 +12,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
-from dockyard.runtime.urls import GRPC_NO_PROXY
+from dockyard.network.urls import GRPC_NO_PROXY
 from tests.e2e.openapi_examples import OpenApiExampleRequest, example_requests
 from tests.e2e.platform_client import fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 import pytest
 
-from dockyard.runtime.urls import GRPC_NO_PROXY
+from dockyard.network.urls import GRPC_NO_PROXY
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc, participant_pb2, participant_pb2_grpc
 from dockyard_cli.local.platform import LocalPlatform
 from shop.actions import DEDUCT_STOCK

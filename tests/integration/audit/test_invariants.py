@@ -9,7 +9,7 @@ from sqlalchemy import text
 
 from dockyard.audit import Databases, InFlight, Violation, audit, invariant, wait_until_settled
 from dockyard.audit.findings import Finding
-from dockyard.audit.runner import SCANS_MAX
+from dockyard.audit.scan import SCANS_MAX
 from dockyard.errors import UnavailableError
 from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS

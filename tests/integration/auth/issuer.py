@@ -11,7 +11,7 @@ from joserfc import jws
 from joserfc.jwk import ECKey, Key
 
 from dockyard import Caller, Service, authenticate
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from tests.integration.edge.servers import serve_http
 from tests.running_service import RunningService, run_service
 

@@ -13,8 +13,8 @@ from fastapi import Depends, Request, Security
 from dockyard import Action, Service, Transaction, anonymous, authenticate
 from dockyard.http.app import idempotency_key
 from dockyard.http.page_tokens import decode_page_token, encode_page_token
+from dockyard.request.metadata import current_request
 from dockyard.resilience.admission_http import rate_limit
-from dockyard.runtime.request_metadata import current_request
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.running_service import run_service

@@ -19,10 +19,10 @@ from starlette.routing import BaseRoute
 from dockyard import Caller, IdempotencyKey, Service, anonymous, authenticate
 from dockyard.auth import access_rule, allow_anyone, allow_users, protect
 from dockyard.auth.declarations import require_access_rules
+from dockyard.clock import SystemClock
 from dockyard.errors import StartupError
+from dockyard.network.urls import GRPC_NO_PROXY
 from dockyard.participant.servicer import PARTICIPANT_SERVICE
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.urls import GRPC_NO_PROXY
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE
 from dockyard.v1 import coordination_pb2_grpc, participant_pb2_grpc
 from dockyard_cli.commands.call import GrpcCallError, ReflectionClient
@@ -106,7 +106,7 @@ async def test_a_route_that_a_lifespan_adds_needs_a_rule(url: str) -> None:
 
     service = Service("lamps", app_options={"lifespan": add_route})
     settings = service.settings_class(database_url=url, http_port=1, admin_http_port=2, **AUTH_SETTINGS)
-    async with service.process.build(settings):
+    async with service.registry.process.build(settings):
         with pytest.raises(StartupError, match="there is no access rule for GET /lamps"):
             async with service.app.router.lifespan_context(service.app):
                 pass

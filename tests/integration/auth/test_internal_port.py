@@ -11,9 +11,9 @@ import pytest
 from dockyard import Action, Saga, Service, Transaction
 from dockyard.auth import allow_anyone, allow_services, allow_users, current_caller
 from dockyard.grpc.client import create_channel
+from dockyard.network.certificates import CA_FILE, CERT_FILE, KEY_FILE, CertificateStore
+from dockyard.network.sockets import server_credentials
 from dockyard.participant.servicer import PARTICIPANT_SERVICE
-from dockyard.runtime.certificates import CA_FILE, CERT_FILE, KEY_FILE, CertificateStore
-from dockyard.runtime.sockets import server_credentials
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc, participant_pb2, participant_pb2_grpc
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from tests.conftest import DatabaseFactory
@@ -128,7 +128,7 @@ def write_certificate(directory: Path, authority: str, name: str) -> Certificate
 
 @asynccontextmanager
 async def serve_with_mtls(running: RunningService, certificates: CertificateStore) -> AsyncIterator[str]:
-    server, _ = running.context.get(running.service._apis.create_grpc_apis).create_internal_server()
+    server, _ = running.context.get(running.service.registry.apis.create_grpc_apis).create_internal_server()
     port = server.add_secure_port("127.0.0.1:0", server_credentials(certificates))
     await server.start()
     try:

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from dockyard import ServiceSettings
 from dockyard.errors import StartupError
-from dockyard.runtime.settings import InvalidSettingsError, load_settings
+from dockyard.settings import InvalidSettingsError, load_settings
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, call, new_key, service, trusting
 from tests.running_service import RunningService, run_service

@@ -14,7 +14,7 @@ from dockyard.auth import allow_anyone, allow_users
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import create_server
 from dockyard.http.app import create_app
-from dockyard.runtime.request_metadata import Priority, RequestMetadata, current_request, set_request_metadata
+from dockyard.request.metadata import Priority, RequestMetadata, current_request, set_request_metadata
 from shop.inventory.v1 import inventory_pb2
 from tests.integration.edge.servers import serve_http
 

@@ -14,13 +14,14 @@ from sqlalchemy import text
 from dockyard import Action, ExternalCall, RejectedError, Service, ServiceSettings, Topic, Transaction, UnavailableError
 from dockyard.choreography import ActionRule, CompensationRule, Publish
 from dockyard.choreography.declarations import Rule
-from dockyard.choreography.runner import CompensationRejectedError
+from dockyard.choreography.reactions import CompensationRejectedError
+from dockyard.context.unit_of_work import open_unit
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
-from dockyard.execution.barrier import BarrierKey, Operation
-from dockyard.execution.executor import HandlerOptions
+from dockyard.handlers.executor import HandlerOptions
+from dockyard.idempotency.barrier import BarrierKey, Operation
 from dockyard.participant.action_command import ActionCommand, OutcomeListeners, Pending
 from dockyard.participant.action_handler import ActionHandler
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver, read_outbox
@@ -235,7 +236,7 @@ def saga_step(transaction_id: str) -> ActionCommand:
 
 
 async def test_no_event_repeats_or_compensates_the_step_of_a_saga(hotels: Hotels) -> None:
-    runtime = hotels.service.context.get(ParticipantRuntime)
+    runtime = hotels.service.registry.context.get(ParticipantRuntime)
     await runtime.execute(saga_step("saga"))
     await hotels.deliver(*((key, event) for key in ("saga", "own") for event in (TripRequested(), TripAborted())))
     assert hotels.effects == ["reserve saga", "reserve own", "free own"]
@@ -245,13 +246,13 @@ async def test_no_event_repeats_or_compensates_the_step_of_a_saga(hotels: Hotels
 async def test_no_event_compensates_a_saga_step_that_commits_meanwhile(
     hotels: Hotels, settings: ServiceSettings
 ) -> None:
-    context = hotels.service.context
+    context = hotels.service.registry.context
 
     async def abort() -> None:
         with pytest.raises(UnavailableError, match="has just run the step"):
             await hotels.deliver(("saga", TripAborted()))
 
-    async with asyncio.TaskGroup() as group, context.unit() as unit:
+    async with asyncio.TaskGroup() as group, open_unit(context) as unit:
         await context.get(ParticipantRuntime).execute_in_unit(unit, [saga_step("saga")])
         group.create_task(abort(), context=Context())
         await until(lambda: rows(settings.database_url, f"SELECT WHERE ({COUNT_LOCK_WAITERS}) > 0"))
@@ -301,15 +302,17 @@ class AlwaysPending(ActionHandler[RoomRequest, Reservation]):
 
 async def test_a_pending_outcome_is_published_once_after_a_restart(settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("hotels")
-    service.add_action(AlwaysPending(lambda: service.context, RESERVE_ROOM, never_called, None, HandlerOptions()))
+    service.registry.add_action(
+        AlwaysPending(lambda: service.registry.context, RESERVE_ROOM, never_called, None, HandlerOptions())
+    )
     service.choreography(RULES)
     async with service.running(settings, background_tasks=False):
         await deliver(service, TRIPS, ("a", TripRequested()), ("a", TripRequested()), ("b", TripRequested()))
         assert await read_outbox(service, OUTCOMES) == []
     outcomes = {"a": Reservation(70), "b": RejectedError("no rooms", code="sold-out"), "orchestrated": Reservation(1)}
     recorded = [(BarrierKey(key, RESERVE_ROOM.name, Operation.DO), outcome) for key, outcome in outcomes.items()]
-    async with service.running(settings, background_tasks=False) as context:
+    async with service.running(settings, background_tasks=False):
         for _ in range(2):
-            async with context.unit() as unit:
-                await context.get(OutcomeListeners).notify(unit, recorded)
+            async with open_unit(service.registry.context) as unit:
+                await unit.context.get(OutcomeListeners).notify(unit, recorded)
         assert await read_outbox(service, OUTCOMES) == [("a", Outcome("reserved for 70")), ("b", Outcome("sold-out"))]

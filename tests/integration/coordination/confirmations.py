@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import httpx
 from standardwebhooks import Webhook
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from tests.e2e.platform_client import fresh_key
 from tests.integration.coordination.harness import CoordinationHarness
 from tests.waiting import eventually

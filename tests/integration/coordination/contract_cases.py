@@ -14,11 +14,11 @@ from typing import Any
 import grpc
 
 from dockyard import Action, ExecutionMode
+from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import RequestInProgressError
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action_command import OPERATIONS_TO_PROTO
 from dockyard.payloads import codec_for
-from dockyard.runtime.clock import IdGenerator, SystemClock
 from dockyard.saga.remote_participant import MODES_TO_PROTO
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.platform import LocalPlatform

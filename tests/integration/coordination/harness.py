@@ -12,10 +12,10 @@ import asyncpg
 import httpx
 import redis
 
+from dockyard.clock import SystemClock
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import GROUP_PREFIX, OFFSET_KEY, STREAM_PREFIX
 from dockyard.messaging.topics import published_streams, stream_for
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port

@@ -11,8 +11,8 @@ from datetime import datetime, timedelta
 import grpc
 import pytest
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.urls import GRPC_NO_PROXY
+from dockyard.clock import SystemClock
+from dockyard.network.urls import GRPC_NO_PROXY
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.e2e.platform_client import UNSERVED_ADDRESS
 from tests.integration.coordination import confirmations as paths

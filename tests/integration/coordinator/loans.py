@@ -63,8 +63,8 @@ class Loans:
 
     @asynccontextmanager
     async def running(self, settings: ServiceSettings) -> AsyncIterator[Self]:
-        async with self.service.running(settings) as context:
-            await until_joined(context)
+        async with self.service.running(settings):
+            await until_joined(self.service.registry.context)
             yield self
 
     async def start(self, application: Application | None = None, saga: Saga[Application] | None = None) -> str:

@@ -23,7 +23,7 @@ from dockyard import (
     Service,
     Transaction,
 )
-from dockyard.audit.runner import wait_until_settled
+from dockyard.audit.scan import wait_until_settled
 from dockyard.errors import StartupError
 from dockyard.testing import simulate
 from tests.conftest import DatabaseFactory

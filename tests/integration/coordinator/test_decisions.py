@@ -7,10 +7,10 @@ import pytest
 import pytest_asyncio
 
 from dockyard import InvalidRequestError, NotFoundError, ServiceSettings, UnavailableError
-from dockyard.core import watcher
+from dockyard.clock import RANDOM_BYTES, sortable_id
+from dockyard.context import watcher
 from dockyard.db.connection import Connection
 from dockyard.participant.termination import CoordinatorOutcome
-from dockyard.runtime.clock import RANDOM_BYTES, sortable_id
 from dockyard.saga import Failure, decisions
 from dockyard.saga.definition import Decision
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc

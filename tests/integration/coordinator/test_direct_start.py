@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from dockyard import IdempotencyKeyReusedError, SagaStatus, ServiceSettings
-from dockyard.participant.retention import KeyPurge
-from dockyard.runtime.caller import Caller
-from dockyard.runtime.request_metadata import RequestMetadata, use_request_metadata
+from dockyard.commands.key_purge import KeyPurge
+from dockyard.request.caller import Caller
+from dockyard.request.metadata import RequestMetadata, use_request_metadata
 from tests.integration.coordinator.trips import BROKEN, FakeParticipant, TripRequest, Trips
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -52,7 +52,7 @@ async def test_key_outlives_an_unfinished_saga(trips: Trips, hotels: FakePartici
     hotels.errors.clear()
     await trips.query("UPDATE dockyard.barrier SET created_at = now() - interval '8 days'")
 
-    assert sum([count async for count in trips.service.context.get(KeyPurge).steps()]) == 1
+    assert sum([count async for count in trips.service.registry.context.get(KeyPurge).steps()]) == 1
 
     assert (await run(trips, "parked")).saga_id == parked.saga_id
     assert (await run(trips, "completed")).saga_id != completed.saga_id

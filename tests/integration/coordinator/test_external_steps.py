@@ -20,8 +20,8 @@ from dockyard import (
 from dockyard.errors import StartupError
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.grpc_commands import ActionDispatcher, execute_command
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.retention import start_transaction_purge
-from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.v1 import participant_pb2
 from tests.integration.coordinator.trips import (
     BROKEN,
@@ -357,7 +357,7 @@ async def test_purge_keeps_the_result_that_an_old_saga_may_have_to_compensate(ag
     await agency.query("UPDATE dockyard.barrier SET created_at = 'epoch'")
     await agency.query("UPDATE dockyard.sagas SET updated_at = 'epoch' WHERE status = 'ended'")
 
-    assert await agency.service.context.get(start_transaction_purge).run_once() == 1
+    assert await agency.service.registry.context.get(start_transaction_purge).run_once() == 1
     agency.errors["review"] = REFUSED
     may_review.set()
 
@@ -366,7 +366,7 @@ async def test_purge_keeps_the_result_that_an_old_saga_may_have_to_compensate(ag
 
 async def test_another_service_cannot_run_an_external_step(agency: Agency, airline: Airline) -> None:
     trip_id = await agency.run("completed")
-    dispatcher = ActionDispatcher(agency.service.context.get(ParticipantRuntime))
+    dispatcher = ActionDispatcher(agency.service.registry.context.get(ParticipantRuntime))
     undo = participant_pb2.OPERATION_UNDO
     command = participant_pb2.Command(transaction_id=trip_id, action="fly-v1-buy", step="buy", operation=undo)
 

@@ -7,8 +7,8 @@ import pytest
 from dockyard import Caller, ServiceSettings, UnavailableError
 from dockyard.auth.grpc_guards import authorise_service
 from dockyard.auth.grpc_rules import read_rules
+from dockyard.clock import SystemClock
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
-from dockyard.runtime.clock import SystemClock
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
 from tests.integration.edge.servers import serve_grpc

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from dockyard import Coordinator, RetryPolicy, Saga, SagaRun, Service, Transaction
+from dockyard.admin.audit_trail import read_trail
 from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.participant.retention import start_transaction_purge
-from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.saga import PendingStep
 from dockyard.testing.deadlines import advance_deadlines
 from dockyard_cli.local.ports import free_port
@@ -212,5 +212,5 @@ async def test_a_saga_that_sleeps_for_a_year_is_not_purged(system: System) -> No
     assert describe(late_duplicate) == "transaction-expired"
 
     await purge()  # The saga has only just ended.
-    trail = await system.visas.context.get(ParticipantRuntime).get_trail(sleeping)
+    trail = await read_trail(system.visas.context, sleeping)
     assert (trail.purged, len(trail.active_effects)) == (False, 1)

@@ -231,7 +231,7 @@ async def test_timeout_or_shutdown_ends_a_wait(trips: Trips, hotels: FakePartici
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         waiting = group.create_task(trips.sagas.wait(await trips.start(), 10 * WAIT_TIMEOUT_SECONDS))
         await hotels.until_reached("do reserve-room", 2)
-        for hook in trips.service.context.shutdown_hooks:
+        for hook in trips.service.registry.context.lifecycle.shutdown_hooks:
             hook()
 
     assert waiting.result().state == "running"

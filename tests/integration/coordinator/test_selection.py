@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from dockyard import RejectedError, Saga, SagaRun, ServiceSettings, Transaction
+from dockyard.admin.saga_timeline import SagaTarget, describe_progress
 from dockyard.saga.builder import ForEachStep, compile_saga
-from dockyard.saga.timeline import SagaTarget, describe_progress
 from tests.integration.coordinator.loans import Application, Loans, new_saga, one_night
 from tests.integration.coordinator.trips import (
     ARRIVAL,

@@ -3,14 +3,16 @@
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 import httpx
 import pytest
 
 from dockyard import Coordinator, InDoubtError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction
-from dockyard.execution.results import StoredResult
+from dockyard.admin.audit_trail import read_trail_message
+from dockyard.idempotency.results import StoredResult
 from dockyard.participant.grpc_commands import ActionDispatcher
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.saga.definition import Activity
 from dockyard.saga.local_steps import LocalStepRunner
@@ -77,8 +79,8 @@ class System:
     @asynccontextmanager
     async def running(self, *sagas: Saga[Rooms]) -> AsyncIterator[None]:
         self.sagas = self.service.coordinator(*sagas)
-        async with self.service.running(self.settings) as context:
-            await until_joined(context)
+        async with self.service.running(self.settings):
+            await until_joined(self.service.registry.context)
             yield
 
     async def run(self, saga: Saga[Rooms], rooms: int = 1) -> str:
@@ -109,7 +111,9 @@ async def system(settings: ServiceSettings, hotels_url: str) -> AsyncIterator[Sy
     async with run_service(hotels_service, hotels_url) as hotels:
         runtime = hotels.context.get(ParticipantRuntime)
         network = Network(ActionDispatcher(runtime).execute)
-        servicer = ParticipantServicer(network.execute, runtime.get_trail, hotels.context.clock, WAIT_TIMEOUT_SECONDS)
+        servicer = ParticipantServicer(
+            network.execute, partial(read_trail_message, hotels.context), hotels.context.clock, WAIT_TIMEOUT_SECONDS
+        )
         async with serve_grpc(PARTICIPANT_SERVICE, servicer.add_to) as (address, _):
             yield System(settings.model_copy(update={"peers": {"hotels": address}}), hotels, network)
 

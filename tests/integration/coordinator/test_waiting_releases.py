@@ -3,8 +3,8 @@
 import pytest
 
 from dockyard import Saga, ServiceSettings, UnavailableError
+from dockyard.clock import RANDOM_BYTES, sortable_id
 from dockyard.errors import StartupError
-from dockyard.runtime.clock import RANDOM_BYTES, sortable_id
 from dockyard.saga.log import Room
 from dockyard.saga.postgres_log import saga_purge
 from tests.integration.coordinator.loans import THREE_DAYS, Application, Loans, Review, declare_approval, new_saga

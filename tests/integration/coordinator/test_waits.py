@@ -11,7 +11,7 @@ import pytest_asyncio
 
 from dockyard import NotFoundError, PendingError, RejectedError, SagaRun, ServiceSettings, SignalOutcome, Transaction
 from dockyard.saga import waits
-from dockyard.saga.runtime import SAGA_BACKLOG, STALLED_SAGA_BACKLOG
+from dockyard.saga.coordinator_runtime import SAGA_BACKLOG, STALLED_SAGA_BACKLOG
 from tests.integration.coordinator.loans import (
     APPROVED,
     DECLINED,

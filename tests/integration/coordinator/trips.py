@@ -14,11 +14,11 @@ import httpx
 from sqlalchemy import text
 
 from dockyard import InDoubtError, RetryPolicy, Saga, SagaRun, SagaStatus, Service, ServiceSettings, Transaction
-from dockyard.core.context import ServiceContext
+from dockyard.admin.audit_trail import ActiveEffect, AuditTrail, HoldInterval, TrailEvent, trail_to_proto
+from dockyard.clock import SystemClock
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.participant.action import Action
-from dockyard.participant.audit_trail import ActiveEffect, AuditTrail, HoldInterval, TrailEvent
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
-from dockyard.runtime.clock import SystemClock
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.v1 import participant_pb2
 from tests.integration.edge.servers import serve_grpc
@@ -114,15 +114,16 @@ class FakeParticipant(Script):
         nights = RESERVE_ROOM.request_codec.decode(command.request).nights
         return RESERVE_ROOM.result_codec.encode(Reservation(100 * nights, ARRIVAL))
 
-    async def read_trail(self, transaction_id: str) -> AuditTrail:
+    async def read_trail(self, transaction_id: str) -> participant_pb2.Trail:
         await self.reach("trail")
         now, effects = SystemClock().now(), self.effects[transaction_id]
-        return AuditTrail(
+        trail = AuditTrail(
             transaction_id,
             [TrailEvent(now, f"{step} applied", step) for step in effects],
             [HoldInterval("room", now, None) for is_final in effects.values() if not is_final],
             [ActiveEffect(f"{step} applied", step, is_final) for step, is_final in effects.items()],
         )
+        return trail_to_proto(trail)
 
 
 @asynccontextmanager
@@ -136,7 +137,7 @@ async def serve_participant() -> AsyncIterator[FakeParticipant]:
             participant.release_all()
 
 
-async def until_joined(context: ServiceContext) -> None:
+async def until_joined(context: FrameworkContext) -> None:
     """Wait until a coordinator has its lease. A saga that starts earlier has to wait for a poll."""
 
     async def has_joined() -> bool:
@@ -228,9 +229,9 @@ class Trips(Script):
 
     @asynccontextmanager
     async def running(self, settings: ServiceSettings, **options: Any) -> AsyncIterator[Self]:
-        async with self.service.running(settings, **options) as context, self.admin:
+        async with self.service.running(settings, **options), self.admin:
             if options.get("background_tasks", True):
-                await until_joined(context)
+                await until_joined(self.service.registry.context)
             try:
                 yield self
             finally:
@@ -288,7 +289,7 @@ class Trips(Script):
 
     @asynccontextmanager
     async def grpc(self, listener: Literal["public", "internal"]) -> AsyncIterator[grpc.aio.Channel]:
-        running = RunningService(self.service, self.service.context, "", self.admin, self.admin)
+        running = RunningService(self.service, self.service.registry.context, "", self.admin, self.admin)
         async with running.grpc(listener) as channel:
             yield channel
 

@@ -12,7 +12,7 @@ from starlette.types import ASGIApp
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import REQUEST_BYTES_MAX, Authoriser, create_server
 from dockyard.http.server import HttpServer, HttpServerOptions
-from dockyard.runtime.sockets import GrpcServerConnectionOptions
+from dockyard.network.sockets import GrpcServerConnectionOptions
 from tests.tokens import allow_all
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

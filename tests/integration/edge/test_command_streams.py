@@ -12,6 +12,7 @@ import pytest
 import pytest_asyncio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from dockyard.clock import Clock, SystemClock
 from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, RejectedError, UnavailableError
 from dockyard.grpc import multiplexer as grpc_multiplexer
 from dockyard.grpc import server
@@ -22,12 +23,10 @@ from dockyard.grpc.server import create_server
 from dockyard.grpc.stream_limits import STREAMS_MAX, GrpcStreamLimiter
 from dockyard.participant import servicer
 from dockyard.participant.action import Action
-from dockyard.participant.audit_trail import AuditTrail
 from dockyard.participant.grpc_commands import COMMANDS_MAX
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
+from dockyard.request.metadata import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.request_metadata import Deadline
 from dockyard.saga.command_batches import create_command_batcher
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant
@@ -69,8 +68,8 @@ class EchoParticipant:
             await self.release.wait()
         return command.request
 
-    async def read_trail(self, transaction_id: str) -> AuditTrail:
-        return AuditTrail(transaction_id, [], [])
+    async def read_trail(self, transaction_id: str) -> participant_pb2.Trail:
+        return participant_pb2.Trail()
 
 
 @pytest_asyncio.fixture

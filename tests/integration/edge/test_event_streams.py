@@ -10,8 +10,8 @@ from fastapi import APIRouter, Depends, FastAPI
 from fastapi.sse import EventSourceResponse
 from prometheus_client import REGISTRY
 
+from dockyard.clock import SystemClock
 from dockyard.http.app import create_app
-from dockyard.runtime.clock import SystemClock
 from dockyard.telemetry import names
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS

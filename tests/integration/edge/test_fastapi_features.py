@@ -17,7 +17,7 @@ from dockyard.errors import StartupError
 from dockyard.http.app import create_app
 from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE
-from dockyard.runtime.request_metadata import current_request
+from dockyard.request.metadata import current_request
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -12,7 +12,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import create_server
-from dockyard.runtime.sockets import GrpcServerConnectionOptions
+from dockyard.network.sockets import GrpcServerConnectionOptions
 from tests.tokens import allow_all
 
 # Below the 30 seconds that gRPC waits between two lookups by default.

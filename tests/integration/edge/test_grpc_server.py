@@ -18,6 +18,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 
 from dockyard import Caller
+from dockyard.clock import SystemClock
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -32,9 +33,8 @@ from dockyard.grpc.client import call_unary, create_channel
 from dockyard.grpc.errors import from_rpc_error
 from dockyard.grpc.server import MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from dockyard.grpc.stream_limits import STREAMS_MAX
+from dockyard.network.sockets import CONNECTION_AGE_SECONDS_MAX, GrpcServerConnectionOptions, stop_listening
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.sockets import CONNECTION_AGE_SECONDS_MAX, GrpcServerConnectionOptions, stop_listening
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import current_traceparent, save_context
 from lab.drill.fault_proxy import FaultProxy

@@ -28,7 +28,7 @@ from dockyard.errors import (
 )
 from dockyard.http.app import create_admin_app, create_app, idempotency_key
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
-from dockyard.runtime import lag_registry
+from dockyard.process import lag_registry
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import save_context
 from tests.fakes.manual_clock import ManualClock

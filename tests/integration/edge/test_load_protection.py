@@ -10,11 +10,11 @@ from prometheus_client import REGISTRY
 
 from dockyard import IdempotencyKey, Service, ServiceSettings, Transaction, authenticate, rate_limit
 from dockyard.errors import OverloadedError, RateLimitedError
+from dockyard.request.metadata import Priority
 from dockyard.resilience import AdmissionController, admit
 from dockyard.resilience.admission_http import priority
 from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.gcra import REPLAY_QUOTA_FACTOR
-from dockyard.runtime.request_metadata import Priority
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.tokens import AUTH_SETTINGS, bearer

@@ -14,14 +14,14 @@ from fastapi import APIRouter, Request, Response
 from grpc_health.v1 import health_pb2
 
 from dockyard import Caller
+from dockyard.clock import SystemClock
 from dockyard.errors import UnauthenticatedError
 from dockyard.grpc import server as grpc_server
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import create_app
+from dockyard.network.sockets import GrpcServerConnectionOptions
 from dockyard.participant import servicer
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.memory_budget import MIB
-from dockyard.runtime.sockets import GrpcServerConnectionOptions
+from dockyard.request.memory_budget import MIB
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.hostile_clients import GrpcAttack, Http2Connection, grpc_message, open_connections
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_grpc, serve_http

@@ -40,9 +40,9 @@ from dockyard.auth import access_rule, current_caller, protect
 from dockyard.errors import StartupError
 from dockyard.http import JsonLimits
 from dockyard.http.app import create_app, prepare_apps
-from dockyard.runtime.memory_budget import MIB
-from dockyard.runtime.request_metadata import current_request
-from dockyard.runtime.settings import ServiceSettings
+from dockyard.request.memory_budget import MIB
+from dockyard.request.metadata import current_request
+from dockyard.settings import ServiceSettings
 from examples.how_to.fastapi_features import files, service, sessions, signed_in
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.running_service import run_service

@@ -9,11 +9,11 @@ import pytest
 from fastapi import APIRouter
 from google.protobuf.empty_pb2 import Empty
 
+from dockyard.batching.batcher import Batcher
+from dockyard.clock import SystemClock
 from dockyard.grpc.client import call_unary
 from dockyard.http.app import create_admin_app, create_app
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import Priority, RequestMetadata, current_request, use_request_metadata
+from dockyard.request.metadata import Priority, RequestMetadata, current_request, use_request_metadata
 from dockyard.telemetry import metrics, names
 from shop.inventory.v1 import inventory_pb2
 from tests.integration.edge.servers import serve_grpc, serve_http

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from dockyard.runtime.sockets import bind_http, disable_defer_accept
+from dockyard.network.sockets import bind_http, disable_defer_accept
 from dockyard_cli.local.ports import free_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from dockyard import Caller, IdempotencyKey, Service, Transaction, authenticate, rate_limit
 from dockyard.auth import access_rule, current_caller
 from dockyard.errors import StartupError
-from dockyard.runtime.request_metadata import RequestMetadata, use_request_metadata
+from dockyard.request.metadata import RequestMetadata, use_request_metadata
 from tests.temp_databases import TempDatabaseManager
 from tests.tokens import AUTH_SETTINGS, bearer
 

@@ -15,7 +15,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Session
 
 from dockyard import Saga, SagaRun, Service, Transaction
-from dockyard.runtime.settings import InvalidSettingsError
+from dockyard.settings import InvalidSettingsError
 from dockyard_cli.local.ports import free_port
 from tests.conftest import DatabaseFactory
 from tests.tokens import AUTH_SETTINGS

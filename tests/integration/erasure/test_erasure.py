@@ -75,7 +75,9 @@ class RunningClub:
 
     async def try_erase(self, subject: str) -> ErasureResult | str:
         """Make one attempt, and return its result or what it waits for."""
-        function = next(item for item in self.club.service.declared_actions if item.action is erase_action("club"))
+        function = next(
+            item for item in self.club.service.registry.actions.values() if item.action is erase_action("club")
+        )
         try:
             result: ErasureResult = await function.function(None, ErasureRequest(subject))
         except PendingError as pending:
@@ -296,7 +298,7 @@ async def test_a_timer_from_an_earlier_reader_cannot_fire_after_the_function(url
     class LateClub(Club):
         async def erase_member(self, tx: Transaction, request: ErasureRequest) -> None:
             await super().erase_member(tx, request)
-            await group.create_task(self.service.context.get(JobQueue).run_due(), context=Context())
+            await group.create_task(self.service.registry.context.get(JobQueue).run_due(), context=Context())
 
     guests = GuestList(club := LateClub())
     guests.may_commit.set()

@@ -11,11 +11,11 @@ import asyncpg
 import pytest
 
 from dockyard import ConflictError, NotFoundError, RejectedError, UnavailableError, event
-from dockyard.core import watcher
+from dockyard.context import watcher
 from dockyard.db.pg_notify import PgNotifyChannel
 from dockyard.eventsourcing import repository
-from dockyard.execution.invocations import invoke_handlers
-from dockyard.execution.watchdog import Invocation
+from dockyard.handlers.invocations import invoke_handlers
+from dockyard.handlers.watchdog import Invocation
 from tests.integration.eventsourcing.trips import Invoice, InvoiceSent, Trip, TripService, run_trips
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 

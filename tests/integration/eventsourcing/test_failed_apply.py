@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from dockyard import Aggregate, RejectedError, Service, ServiceSettings
-from dockyard.core import watcher
+from dockyard.context import watcher
 from tests.running_service import run_service
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -9,6 +9,7 @@ import pytest_asyncio
 from asyncpg import UndefinedTableError
 from sqlalchemy import text
 
+from dockyard.clock import SystemClock, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InvalidRequestError, UnavailableError
@@ -16,7 +17,6 @@ from dockyard.eventsourcing import projection_updater
 from dockyard.eventsourcing import projector as projection
 from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.store import StoredEvent
-from dockyard.runtime.clock import SystemClock, wait_for_event
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.eventsourcing.event_store_helpers import (

@@ -16,7 +16,7 @@ from dockyard.db.schema import migrate
 from dockyard.eventsourcing import projection_updater
 from dockyard.eventsourcing.projection import Projection, for_each_batch
 from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP, RebuildProgress
-from dockyard.runtime import failpoints
+from dockyard.process import failpoints
 from tests.conftest import DatabaseFactory
 from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
@@ -217,7 +217,7 @@ async def test_rebuild_of_a_table_with_an_explicit_schema(uses_session: bool, ur
         await trips.rows('CREATE SCHEMA "Reports"')
         await trips.rows('ALTER TABLE event_counts SET SCHEMA "Reports"')
         projection = Projection(
-            "qualified", Trip, [table], apply, for_each_batch(apply, None), lambda: trips.service.context
+            "qualified", Trip, [table], apply, for_each_batch(apply, None), lambda: trips.service.registry.context
         )
         with nullcontext() if uses_session else pytest.raises(ConflictError, match="used a live table"):
             await rebuild(projection)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from dockyard.runtime.clock import IdGenerator, SystemClock
+from dockyard.clock import IdGenerator, SystemClock
 from shop.actions import DEDUCT_STOCK
 from tests.integration.inventory.harness import InventoryHarness, Mode, confirm, deduct, undo
 from tests.participant_commands import IMMEDIATE, PREPARE, RESERVE, fetch_trail, send_batch

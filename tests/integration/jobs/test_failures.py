@@ -33,7 +33,7 @@ from dockyard.jobs.table import append_jobs, promote_successors
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import to_job
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.test_hold_resolution import EXPIRE_HOLDS, FixedCoordinator
@@ -114,7 +114,7 @@ class Worker:
             self._stopping.set()
 
         service: Service[Any] = Service("notes")
-        service.resource(lambda context: context.drain_hooks.insert(0, release))
+        service.registry.add_resource(lambda context: context.lifecycle.drain_hooks.insert(0, release))
         self.command = service.command(name="work")(self.work)
         service.subscribe(NOTES, Note)(self.work)
         service.subscribe_external(NOTES, Note, name="work", timeout_seconds=WAIT_TIMEOUT_SECONDS)(self.work)

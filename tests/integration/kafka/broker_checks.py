@@ -29,7 +29,7 @@ from fastapi import FastAPI
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from dockyard.kafka.settings import KafkaSettings
-from dockyard.runtime import lag_registry
+from dockyard.process import lag_registry
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
 from tests.conftest import DatabaseFactory, PlatformFactory

@@ -244,14 +244,14 @@ async def test_an_erasure_reaches_a_failed_message(database: str) -> None:
     service = Service("relay")
     KafkaBridge(service, SETTINGS).subscribe("moves", Moved)(fail)
     with pytest.raises(StartupError, match="could not erase it"):
-        service.check_personal_data()
+        service.registry.check_personal_data()
     service.erasure()
     async with run_service(service, database) as running:
         test = Import(running, {"*": ImportHandler(fail, codec_for(Moved), False, 60)})
         await (await test.join(topic="moves")).handle(
             0, 0, KafkaRecord(b"ada", b'{"street": "Quay"}', {"ce_type": b"moved"})
         )
-        await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
+        await Eraser(running.context, service.registry.list_stored_types(), None)._erase_unfinished_work("ada")
         assert await running.rows("SELECT data, error FROM dockyard.jobs") == [
             (b'{"street":null}', "personal data was erased")
         ]
@@ -283,10 +283,12 @@ async def test_exports_have_a_queue_each_and_share_one_producer(database: str) -
     kafka = KafkaBridge(service, SETTINGS)
     for topic, to in [(READINGS, "all"), (other, "all"), (READINGS, "All"), (READINGS, "x" * 249)]:
         kafka.export(topic, Reading, to=to)
-    assert len(service.declared_external_subscribers) == 4
+    assert len(service.registry.messaging.external) == 4
     async with run_service(service, database) as running:
         # Each producer occupies one of the few threads that the application also needs, for example to resolve names.
-        assert [getattr(task, "__qualname__", "") for task in running.context.tasks].count("KafkaWriter.run") == 1
+        assert [getattr(task, "__qualname__", "") for task in running.context.lifecycle.tasks].count(
+            "KafkaWriter.run"
+        ) == 1
 
 
 def test_personal_data_cannot_be_exported() -> None:

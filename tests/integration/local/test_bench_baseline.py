@@ -4,7 +4,7 @@ import os
 
 import asyncpg
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from lab.load.sql_baseline import DDL_BY_SERVICE, measure_baseline
 from tests.conftest import DatabaseFactory
 

@@ -20,8 +20,8 @@ import httpx
 import pytest
 from dotenv import dotenv_values
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.process_liveness import is_alive
+from dockyard.clock import SystemClock
+from dockyard.process.liveness import is_alive
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from tests.conftest import private_port_offset

@@ -6,8 +6,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.process_liveness import is_alive
+from dockyard.clock import SystemClock
+from dockyard.process.liveness import is_alive
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform

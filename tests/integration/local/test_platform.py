@@ -14,9 +14,9 @@ import asyncpg
 import httpx
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.errors import NotFoundError
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
+from dockyard.process.liveness import ProcessIdentity, identify_process, is_alive, is_stopped
 from dockyard_cli.commands.platform import restart
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import state

@@ -18,7 +18,7 @@ import httpx
 import pytest
 
 from dockyard.auth.identity import OPERATOR
-from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard.process.liveness import ProcessIdentity, identify_process, is_alive
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.process_liveness import is_alive
-from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.clock import SystemClock
+from dockyard.process.liveness import is_alive
+from dockyard.process.restart_policy import RestartPolicy
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import process_monitor
 from dockyard_cli.local.child_process import ChildProcessSpec, start_child

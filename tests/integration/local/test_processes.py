@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from dockyard.clock import SystemClock
+from dockyard.process.liveness import ProcessIdentity, identify_process, is_alive
 from dockyard_cli.local.child_process import ChildProcessSpec, start_child
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.processes import resource_usage, send_signal, wait_for_exit

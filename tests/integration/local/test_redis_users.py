@@ -12,7 +12,7 @@ from dockyard import Service
 from dockyard.errors import StartupError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import published_streams
-from dockyard.runtime.redis_client import open_redis
+from dockyard.network.redis_client import open_redis
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import redis_users, state

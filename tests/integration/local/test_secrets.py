@@ -13,9 +13,9 @@ from urllib.parse import quote, urlsplit
 import asyncpg
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.db.postgres import connect_as_reader
 from dockyard.db.schema import migrate
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import provision_databases

@@ -10,8 +10,10 @@ from typing import Any
 import asyncpg
 from sqlalchemy import text
 
-from dockyard import ServiceContext, ServiceSettings
-from dockyard.core.context import open_context
+from dockyard import ServiceSettings
+from dockyard.clock import Clock, SystemClock
+from dockyard.context.framework_context import FrameworkContext, open_context
+from dockyard.context.safeguards import ALL_SAFEGUARDS
 from dockyard.db.connection import Connection
 from dockyard.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
@@ -19,9 +21,7 @@ from dockyard.messaging.outbox import Outbox
 from dockyard.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
 from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
 from dockyard.messaging.topics import Topic, stream_for
-from dockyard.participant.safeguard_factories import ALL_SAFEGUARDS
-from dockyard.runtime.clock import Clock, SystemClock
-from dockyard.runtime.redis_client import open_redis
+from dockyard.network.redis_client import open_redis
 from tests import kept_connections
 from tests.fakes.manual_clock import ManualClock
 from tests.jobs import run_jobs
@@ -60,7 +60,7 @@ def stream_key(subject: str) -> str:
 class MessagingHarness:
     """Test harness with an outbox relay and two consumer groups on one database, which a test drives step by step."""
 
-    def __init__(self, context: ServiceContext, redis_url: str, stack: AsyncExitStack) -> None:
+    def __init__(self, context: FrameworkContext, redis_url: str, stack: AsyncExitStack) -> None:
         self.context, self._stack = context, stack
         self.url = context.settings.database_url
         self.clock = InstantSleepClock()

@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 from asyncpg import UndefinedTableError
 
+from dockyard.clock import SystemClock
 from dockyard.db.connection import Connection
 from dockyard.errors import InDoubtError, LockTimeoutError, UnavailableError
 from dockyard.messaging.broker import NO_SHIFT, NumberShift
@@ -17,7 +18,6 @@ from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import UNREAD_EVENTS_MAX
 from dockyard.messaging.topics import PARTITIONS
-from dockyard.runtime.clock import SystemClock
 from tests.integration.messaging.harness import (
     FLIGHTS_GROUP,
     GROUPS,

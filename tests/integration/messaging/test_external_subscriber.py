@@ -16,7 +16,7 @@ from dockyard import Personal, Service, ServiceSettings, Topic, Transaction, Una
 from dockyard.erasure.eraser import Eraser
 from dockyard.jobs import queue
 from dockyard.messaging import Delivery
-from dockyard.runtime.lag_registry import find_lag
+from dockyard.process.lag_registry import find_lag
 from dockyard.telemetry.tracing import UNTRACED, current_traceparent, parse_trace_id, restore_context, use_context
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
@@ -195,7 +195,7 @@ async def test_an_erasure_during_an_outage_clears_queued_events_and_dead_letters
                 tx.publish(topic, Moved(number, f"the street of {key}"), key=key)
         await until(lambda: system.rows("SELECT FROM dockyard.jobs WHERE parked"))
         await until(lambda: system.rows("SELECT FROM dockyard.outbox HAVING count(*) = 0"))
-        await Eraser(running.context, service._list_stored_types(), None)._erase_unfinished_work("ada")
+        await Eraser(running.context, service.registry.list_stored_types(), None)._erase_unfinished_work("ada")
         assert "street of ada" not in str(await system.rows("TABLE dockyard.jobs"))
         system.errors.clear()
         await system.rows("UPDATE dockyard.jobs SET parked = false")
@@ -338,7 +338,7 @@ def test_mistakes_in_a_declaration_are_refused() -> None:
 
     service: Service[Any] = Service("notes")
     service.subscribe_external(NOTES, Noted, name="export")(deliver)
-    assert service.subscribed_events == {NOTES: [Noted]}
+    assert service.registry.subscribed_events == {NOTES: [Noted]}
     with pytest.raises(ValueError, match="already has an external subscriber named 'export'"):
         service.subscribe_external(NOTES, Noted, name="export")(deliver)
     with pytest.raises(ValueError, match="name 'My export' is invalid"):

@@ -15,7 +15,7 @@ from redis.asyncio import Redis
 
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis, unsupported_configuration
+from dockyard.network.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis, unsupported_configuration
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.preflight import check_redis

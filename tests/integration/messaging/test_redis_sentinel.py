@@ -14,7 +14,7 @@ from dockyard import Service
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS
-from dockyard.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis
+from dockyard.network.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis
 from dockyard_cli.local import redis_users, state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.preflight import check_redis

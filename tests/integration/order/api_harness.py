@@ -161,7 +161,9 @@ class OrderApi:
 @asynccontextmanager
 async def open_api(orders: OrderHarness, options: HttpServerOptions = HTTP_OPTIONS) -> AsyncIterator[OrderApi]:
     """Serve a replica's public API over REST and gRPC, and yield clients for both."""
-    server, _ = orders.service.context.get(orders.service._apis.create_grpc_apis).create_public_server()
+    server, _ = orders.service.registry.context.get(
+        orders.service.registry.apis.create_grpc_apis
+    ).create_public_server()
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     try:

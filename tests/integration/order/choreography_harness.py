@@ -46,7 +46,7 @@ async def expire_deadlines(orders: OrderHarness, *order_ids: str) -> None:
 
 async def handle_stalled(orders: OrderHarness) -> int:
     """Fire the timers of the overdue checkouts, and return their number."""
-    return await orders.service.context.get(JobQueue).run_due()
+    return await orders.service.registry.context.get(JobQueue).run_due()
 
 
 async def checkout_state(orders: OrderHarness, order_id: str) -> str:

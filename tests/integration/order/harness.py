@@ -15,7 +15,7 @@ from prometheus_client import REGISTRY
 
 import order.main
 from dockyard import DockyardError, Repository, Service
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from dockyard.telemetry.tracing import restore_context, use_context
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, OrderRequest
@@ -81,13 +81,13 @@ class OrderHarness:
         """Request an order's cancellation as its customer. Return its new status or the error code."""
         try:
             with called_by("ada"):
-                return str((await self.package.handlers.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
+                return str((await self.package.submission.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
         except DockyardError as error:
             return error.code
 
     async def project(self) -> None:
         """Bring the read model up to date, for tests without background tasks."""
-        projector = self.service.context.get(self.package.read_model.order_view._create_projector)
+        projector = self.service.registry.context.get(self.package.read_model.order_view._create_projector)
         while await projector.step():
             pass
 

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from dockyard import UnavailableError
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard.saga.log_entries import Parked, Started, StepDone, StepRejected, UndoDecided
 from order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, ORCHESTRATED, Order
 from shop.checkout_steps import PARTICIPANTS

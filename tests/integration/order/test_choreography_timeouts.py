@@ -6,7 +6,7 @@ import logging
 import pytest
 
 from dockyard.choreography.tracked_rows import start_maintenance
-from dockyard.runtime.clock import min_id_at
+from dockyard.clock import min_id_at
 from tests.integration.order.choreography_harness import (
     checkout_log,
     checkout_state,
@@ -120,7 +120,7 @@ async def test_only_checkouts_that_ended_before_the_retention_period_are_purged(
     old_ended, recently_ended, old_parked = (f"{min_id_at('ord', 1000)}{suffix}" for suffix in "abc")
     for order_id, status, days in ((old_ended, "ended", 91), (recently_ended, "ended", 89), (old_parked, "parked", 91)):
         await orders.rows(INSERT_CHECKOUT, order_id, status, days)
-    assert await orders.service.context.get(start_maintenance).run_once() == 1
+    assert await orders.service.registry.context.get(start_maintenance).run_once() == 1
     for query in (
         "SELECT transaction_id FROM dockyard.tracked_choreographies",
         "SELECT transaction_id FROM dockyard.choreography_events",

@@ -7,9 +7,9 @@ import pytest
 from prometheus_client import REGISTRY
 
 from dockyard import DockyardError
-from dockyard.saga.admin.rules import COMPENSATED_BY_OPERATOR
+from dockyard.admin.repair_rules import COMPENSATED_BY_OPERATOR
+from dockyard.admin.saga_timeline import FORCE_CLOSED
 from dockyard.saga.log_entries import FaultKind
-from dockyard.saga.timeline import FORCE_CLOSED
 from order.customers import lock_customer
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
 from payment.domain import CHARGE_BLOCKED

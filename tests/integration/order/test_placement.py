@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from dockyard.execution.executor import Executor
-from dockyard.participant.retention import start_key_purge
-from order import handlers, naive
+from dockyard.commands.key_purge import start_key_purge
+from dockyard.handlers.executor import Executor
+from order import naive, submission
 from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
 from order.saga import sagas
 from tests.conftest import DatabaseFactory
@@ -17,11 +17,11 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 async def place(key: str, wait_seconds: float = 0) -> Order:
     request = OrderRequest("ada", (OrderLine("lamp", 1),), ADDRESS, ORCHESTRATED)
-    return (await handlers.place(request, "tok_ok", key, wait_seconds)).order
+    return (await submission.place(request, "tok_ok", key, wait_seconds)).order
 
 
 async def test_an_expired_key_is_kept_until_its_order_is_decided(orders: OrderHarness) -> None:
-    purge = orders.service.context.get(start_key_purge)
+    purge = orders.service.registry.context.get(start_key_purge)
     pending, decided = await place("pending"), await place("decided")
     await orders.confirm(decided.id)
     await orders.project()

@@ -6,11 +6,12 @@ from dataclasses import dataclass
 import pytest
 
 from dockyard import Action, ExecutionMode, InvalidRequestError, RejectedError, Service, Transaction
+from dockyard.context.unit_of_work import open_unit
 from dockyard.errors import IdempotencyKeyReusedError, InDoubtError, StartupError, UnknownContractError
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.messaging.outbox import Publisher
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Reservation, Rooms, reserve
 from tests.participant_commands import make_command, send_batch, summarise
 from tests.running_service import RunningService, describe, run_service, together
@@ -123,7 +124,7 @@ async def test_completions_of_one_hold_on_two_replicas_run_one_after_the_other(
     hotels: RunningService, first: Operation, second: Operation, expected: list[str]
 ) -> None:
     await hotels.execute(RESERVE, "t1", Rooms(), mode=HOLD)
-    async with asyncio.TaskGroup() as group, hotels.context.unit() as unit:
+    async with asyncio.TaskGroup() as group, open_unit(hotels.context) as unit:
         command = ActionCommand(RESERVE, "t1", first, mode=HOLD)
         await hotels.context.get(ParticipantRuntime).execute_in_unit(unit, [command])
         group.create_task(hotels.execute(RESERVE, "t1", None, second, mode=HOLD))

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from dockyard import InDoubtError
-from dockyard.participant.external.executor import IN_FLIGHT_POLL_SECONDS
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.failpoints import arm
+from dockyard.clock import SystemClock
+from dockyard.participant.external.calls import IN_FLIGHT_POLL_SECONDS
+from dockyard.process.failpoints import arm
 from tests.integration.participant.test_external_actions import DO, UNDO, Replica, open_replica
 from tests.integration.participant.visas import Consulate
 from tests.waiting import until

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from dockyard import Service, Transaction
-from dockyard.participant.commands import CommandResult
+from dockyard.commands.command_handler import CommandResult
 from tests.integration.participant.hotels import Reservation, Rooms, phone_in, walk_in
 from tests.running_service import RunningService, describe, together
 

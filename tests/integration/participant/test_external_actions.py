@@ -21,14 +21,16 @@ from dockyard import (
     Service,
     UnavailableError,
 )
+from dockyard.admin.audit_trail import read_trail
+from dockyard.context.unit_of_work import open_unit
 from dockyard.errors import StartupError
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.participant.external.recovery import CONCURRENT_CALLS_MAX
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.retention import start_transaction_purge
-from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
 from tests.event_delivery import deliver, read_outbox
 from tests.integration.participant.test_hold_resolution import FixedCoordinator
@@ -359,7 +361,7 @@ async def test_two_replicas_repeat_one_call_and_record_it_once(url: str, consula
         sends = asyncio.gather(visas.send(), other.send())
         await visas.wait_for_calls("apply", "apply")
         # Both wait for the step, so the second has begun its statement before the first records the result.
-        async with visas.running.context.unit() as unit:
+        async with open_unit(visas.running.context) as unit:
             await unit.connection.run("SELECT FROM dockyard.barrier FOR UPDATE")
             consulate.gate.set()
             await until(lambda: visas.running.rows(TWO_LOCK_WAITERS))
@@ -385,7 +387,7 @@ async def test_commands_that_race_on_two_replicas_leave_no_effect(
 async def test_a_confirm_waits_for_a_cancel_that_has_not_committed(visas: Replica) -> None:
     await visas.send(DO, RESERVE)
     runtime = visas.running.context.get(ParticipantRuntime)
-    async with asyncio.TaskGroup() as group, visas.running.context.unit() as unit:
+    async with asyncio.TaskGroup() as group, open_unit(visas.running.context) as unit:
         await runtime.execute_in_unit(unit, [ActionCommand(APPLY, "t1", UNDO, mode=RESERVE)])
         confirming = group.create_task(visas.send(CONFIRM, RESERVE))
         await visas.running.wait_for_lock_waiter()
@@ -398,14 +400,14 @@ async def test_a_rejected_compensation_stays_unfinished_and_backs_off(visas: Rep
     with pytest.raises(ManualActionRequiredError):
         await visas.running.execute(APPLY, "t1", None, UNDO, coordinator="trips")
     runtime = visas.running.context.get(ParticipantRuntime)
-    assert len((await runtime.get_trail("t1")).active_effects) == 1
+    assert len((await read_trail(runtime.context, "t1")).active_effects) == 1
     attempts = []
     for seconds in (0, 800, 100, 200, 300):
         await visas.advance(seconds)
         await visas.apply.recover()
         attempts.append(consulate.call_names.count("withdraw"))
     assert (attempts, consulate.statuses) == ([2, 3, 3, 4, 4], {"withdrawn": 1})
-    assert (await runtime.get_trail("t1")).active_effects == []
+    assert (await read_trail(runtime.context, "t1")).active_effects == []
 
 
 async def test_recovery_skips_recent_calls_and_continues_after_a_failing_one(url: str, consulate: Consulate) -> None:

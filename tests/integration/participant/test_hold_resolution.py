@@ -5,8 +5,8 @@ from collections.abc import Collection, Sequence
 import pytest
 
 from dockyard import ExecutionMode
-from dockyard.execution.barrier import Operation
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.idempotency.barrier import Operation
+from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome, parse_outcome
 from dockyard.v1 import coordination_pb2
 from tests.integration.edge.servers import closed_port

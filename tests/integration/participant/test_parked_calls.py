@@ -9,10 +9,11 @@ import httpx
 import pytest
 
 from dockyard import ExecutionMode, InDoubtError, RejectedError, UnavailableError
+from dockyard.admin.audit_trail import read_trail
 from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS, SELECT_DEAD_LETTERS
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant import ManualActionRequiredError
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.event_delivery import deliver
 from tests.integration.participant import test_pending_actions as pending
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate
@@ -74,13 +75,15 @@ async def test_a_refused_call_is_parked_and_visible_until_an_operator_retries_it
     assert await visas.running.rows(COUNT_EXTERNAL_CALLS.text) == [(0,)]
     assert [row[:2] for row in await visas.running.rows(SELECT_DEAD_LETTERS.text)] == [("call:apply", "t1")]
     runtime = visas.running.context.get(ParticipantRuntime)
-    assert "outside call for apply parked" in [event.description for event in (await runtime.get_trail("t1")).events]
+    assert "outside call for apply parked" in [
+        event.description for event in (await read_trail(runtime.context, "t1")).events
+    ]
     assert "is an outside call, which cannot be skipped" in (await repair(visas.running, "skip")).json()["detail"]
 
     assert (await repair(visas.running, "retry")).json()["operator"] == "ada"
     await visas.apply.recover()
     assert (visas.consulate.statuses, await visas.leftovers()) == ({"withdrawn": 1}, [])
-    events = (await runtime.get_trail("t1")).events
+    events = (await read_trail(runtime.context, "t1")).events
     assert ("outside call for apply retried by ada", "ticket 7") in [(item.description, item.detail) for item in events]
 
 

@@ -20,14 +20,14 @@ from dockyard import (
     Transaction,
     UnavailableError,
 )
+from dockyard.admin.audit_trail import read_trail
 from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS
+from dockyard.commands.key_purge import ActionKeyPurge
 from dockyard.errors import StartupError
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.external.action import ExternalActionHandler
-from dockyard.participant.retention import ActionKeyPurge
-from dockyard.participant.runtime import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory
-from dockyard.runtime.failpoints import arm
+from dockyard.process.failpoints import arm
 from dockyard.testing.deadlines import END_ATTEMPTS, advance_deadlines
 from dockyard.v1 import participant_pb2
 from tests.event_delivery import deliver, read_outbox
@@ -115,9 +115,7 @@ class Replica:
         return int(count)
 
     async def trail(self) -> list[str]:
-        return [
-            event.description for event in (await self.running.context.get(ParticipantRuntime).get_trail("t1")).events
-        ]
+        return [event.description for event in (await read_trail(self.running.context, "t1")).events]
 
     async def published(self) -> list[str]:
         return [event.outcome for _, event in await read_outbox(self.running.service, TRIPS)]

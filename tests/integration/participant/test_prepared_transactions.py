@@ -8,13 +8,13 @@ import pytest
 from sqlalchemy import text
 
 from dockyard import ExecutionMode, RejectedError, Service, Transaction, UnavailableError
+from dockyard.batching.batcher import MONOTONIC
 from dockyard.db.errors import DEADLOCK
 from dockyard.db.schema import migrate
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant import two_phase
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.runtime import ParticipantRuntime
-from dockyard.runtime.batching import MONOTONIC
+from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms
 from tests.integration.participant.hotels import service as hotels_service
 from tests.postgres_servers import private_postgres

@@ -2,23 +2,19 @@
 
 import asyncio
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import Any
 
 import pytest
 
 from dockyard import ExecutionMode, Service, Transaction, UnavailableError
+from dockyard.admin.audit_trail import read_trail
+from dockyard.clock import SystemClock, sortable_id
+from dockyard.commands.key_purge import KeyPurge, start_action_key_purge, start_key_purge
 from dockyard.db.purge import BATCH_SIZE_MAX
-from dockyard.execution.barrier import Operation
-from dockyard.participant.retention import (
-    DistributedTransactionPurge,
-    KeyPurge,
-    start_action_key_purge,
-    start_key_purge,
-    start_transaction_purge,
-)
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.idempotency.barrier import Operation
+from dockyard.participant.retention import DistributedTransactionPurge, start_transaction_purge
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
-from dockyard.runtime.clock import SystemClock, sortable_id
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, block, reserve, walk_in
 from tests.running_service import RunningService, describe, run_service, together
 
@@ -96,7 +92,7 @@ async def test_transaction_that_outlasts_the_retention_period_can_begin_late(
     await age(hotels)
     assert [await purge(hotels, waiting) for _ in range(2)] == [1, 0]
 
-    trail = await hotels.context.get(ParticipantRuntime).get_trail(waiting)
+    trail = await read_trail(hotels.context, waiting)
     assert (trail.purged, trail.events) == (False, [])
     assert [await send(hotels, waiting, operation, mode=mode) for operation in (DO, DO, CONFIRM)] == ["done"] * 3
     assert await hotels.execute(BLOCK, waiting, None, UNDO, coordinator="trips") is None  # It has no `find` hook.
@@ -211,7 +207,7 @@ async def test_purged_action_without_a_find_hook_is_not_reported_as_compensated(
 
 
 async def test_audit_trail_reports_a_purged_transaction(hotels: RunningService) -> None:
-    (done,), get_trail = old_ids(1), hotels.context.get(ParticipantRuntime).get_trail
+    (done,), get_trail = old_ids(1), partial(read_trail, hotels.context)
     await send(hotels, done)
     assert not (await get_trail(done)).purged
     await age(hotels)

@@ -21,7 +21,7 @@ from dockyard import (
 from dockyard.choreography import ActionRule, CompensationRule, Publish
 from dockyard.choreography.declarations import Rule
 from dockyard.participant.external.action import ExternalActionHandler
-from dockyard.runtime import current_request
+from dockyard.request import current_request
 
 SEED_SQL = ("CREATE TABLE journal (number serial PRIMARY KEY, transaction_id text, entry text)",)
 

@@ -5,11 +5,11 @@ from typing import Any
 import httpx
 import pytest
 
+from dockyard.commands.key_purge import start_action_key_purge, start_key_purge
 from dockyard.db import find_schema_differences
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
 from dockyard.grpc.client import call_unary
 from dockyard.http import encode_page_token
-from dockyard.participant.retention import start_action_key_purge, start_key_purge
 from dockyard.v1 import participant_pb2
 from payment import handlers
 from payment.domain import derive_payment_id
@@ -110,8 +110,8 @@ async def test_the_key_of_a_declined_payment_outlasts_other_keys(payment: Paymen
     body = payment_body() | {"card_token": "tok_declined"}
     declined = await post(payment, "/v1/payments", body)
     await rows(payment.database_url, "UPDATE dockyard.barrier SET created_at = now() - interval '89 days'")
-    await service.context.get(start_key_purge).run_once()
-    await service.context.get(start_action_key_purge).run_once()
+    await service.registry.context.get(start_key_purge).run_once()
+    await service.registry.context.get(start_action_key_purge).run_once()
 
     assert (await post(payment, "/v1/payments", body)).json()["code"] == declined.json()["code"]
 
@@ -121,7 +121,7 @@ async def test_a_purged_key_charges_nothing_again_and_its_payment_can_be_refunde
 ) -> None:
     created = (await post(payment, "/v1/payments", payment_body())).json()
     await rows(payment.database_url, "UPDATE dockyard.barrier SET created_at = now() - interval '91 days'")
-    assert await service.context.get(start_action_key_purge).run_once() == 1
+    assert await service.registry.context.get(start_action_key_purge).run_once() == 1
 
     assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (409, "idempotency-key-expired")
     refund = await post(payment, f"/v1/transactions/{created['transaction_id']}/refund", key="r")

@@ -15,13 +15,13 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard.core.context import commit_failpoints
+from dockyard.context.framework_context import commit_failpoints
 from dockyard.erasure.eraser import erasure_failpoints
 from dockyard.errors import DockyardError
 from dockyard.grpc.client import create_channel
-from dockyard.participant.external.executor import call_failpoints
+from dockyard.participant.external.calls import call_failpoints
 from dockyard.participant.two_phase import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
-from dockyard.runtime import failpoints
+from dockyard.process import failpoints
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.ports import free_port
 from payment.main import service

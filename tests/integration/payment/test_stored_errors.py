@@ -99,7 +99,7 @@ async def test_an_operator_resolves_a_charge_and_its_refund_follows(
         assert parse_problem(await post(payment, "/v1/payments", body))[1] == "provider-rejected"
 
         async def is_parked() -> bool:
-            await run_jobs(service.context)
+            await run_jobs(service.registry.context)
             return parse_problem(await post(payment, "/v1/payments", body))[1] == "call-parked"
 
         await until(is_parked)

@@ -5,7 +5,7 @@ from collections import Counter
 
 from standardwebhooks import Webhook
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from payment.main import service
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock

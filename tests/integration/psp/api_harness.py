@@ -8,7 +8,7 @@ from typing import Any
 
 import httpx
 
-from dockyard.runtime.clock import Clock
+from dockyard.clock import Clock
 from psp.main import service
 from psp.service import MIGRATIONS, PspSettings
 from tests.integration.edge.servers import serve_http

@@ -11,7 +11,7 @@ from fastapi import FastAPI
 
 from dockyard import Service
 from dockyard.auth.identity import OPERATOR
-from dockyard.runtime.failpoints import FAILPOINT_PATH
+from dockyard.process.failpoints import FAILPOINT_PATH
 from psp.main import service
 from psp.service import PspSettings
 from tests.conftest import DatabaseFactory
@@ -81,6 +81,6 @@ async def test_the_provider_refuses_faults_in_production(database: str, admin: h
 
 @pytest.mark.parametrize(("auth", "status"), [(AUTH_SETTINGS, 200), (PRODUCTION, 404)])
 async def test_failpoints_can_be_armed_only_in_development(database: str, auth: dict[str, Any], status: int) -> None:
-    process = Service("psp", migrations=MIGRATIONS).process
+    process = Service("psp", migrations=MIGRATIONS).registry.process
     async with process.build(build_settings(database, auth)) as components, open_admin(components.admin_app) as admin:
         assert (await admin.put(FAILPOINT_PATH)).status_code == status

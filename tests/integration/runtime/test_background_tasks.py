@@ -13,12 +13,12 @@ import pytest
 import redis.exceptions
 import sqlalchemy.exc
 
+from dockyard.clock import SystemClock
 from dockyard.errors import ConflictError, InDoubtError, OverloadedError, UnavailableError
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.relay import OutboxRelay
-from dockyard.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.process.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
+from dockyard.process.restart_policy import RestartPolicy
 from dockyard.service.serve import ServiceComponents, load_definition
 from shop.service_names import PARTICIPANTS
 from shop.topics import TOPICS

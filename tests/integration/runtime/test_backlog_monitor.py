@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from dockyard.choreography.tracked_rows import CHOREOGRAPHY_BACKLOG
+from dockyard.clock import SystemClock
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.db.database import Database
 from dockyard.participant.holds import HOLDS_BACKLOG
-from dockyard.runtime.clock import SystemClock
-from dockyard.saga.runtime import SAGA_BACKLOG
+from dockyard.saga.coordinator_runtime import SAGA_BACKLOG
 from dockyard.telemetry import metrics, names
 from dockyard_cli.local.status import ServiceHealthMetrics, parse_health
 from tests.conftest import DatabaseFactory

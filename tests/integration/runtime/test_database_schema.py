@@ -16,7 +16,7 @@ from dockyard.db import find_schema_differences
 from dockyard.db.schema import create_revision, migrate
 from dockyard.erasure import ErasureRequest, eraser
 from dockyard.errors import StartupError
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.testing.deadlines import advance_deadlines
 from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from sqlalchemy import text
 
+from dockyard.clock import SystemClock
 from dockyard.db.database import Database
 from dockyard.db.schema import check_schema, migrate
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import server_user
 from dockyard_cli.system import HOST

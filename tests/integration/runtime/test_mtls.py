@@ -12,11 +12,11 @@ import httpx
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from dockyard.clock import SystemClock
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.grpc.client import call_unary, create_channel
-from dockyard.runtime.certificates import CertificateStore
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.sockets import channel_credentials
+from dockyard.network.certificates import CertificateStore
+from dockyard.network.sockets import channel_credentials
 from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.dev_ca import create_ca, issue_certificate
 from dockyard_cli.local.polling import wait_until
@@ -33,7 +33,7 @@ from fastapi import APIRouter
 from dockyard.grpc.server import create_server
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
-from dockyard.runtime.settings import ServiceSettings
+from dockyard.settings import ServiceSettings
 from tests.tokens import allow_all
 
 @asynccontextmanager

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 import httpx
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -23,7 +23,7 @@ from pathlib import Path
 from dockyard.db.schema import SchemaMismatchError
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
-from dockyard.runtime.settings import ServiceSettings
+from dockyard.settings import ServiceSettings
 from fastapi import APIRouter
 
 ended = 0
@@ -271,7 +271,7 @@ import asyncio, ctypes, os, signal, sys, threading
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from dockyard.http.app import create_admin_app, create_app
-from dockyard.runtime.settings import ServiceSettings
+from dockyard.settings import ServiceSettings
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
 from fastapi import APIRouter
 

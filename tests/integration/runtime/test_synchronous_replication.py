@@ -13,6 +13,7 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
+from dockyard.clock import SystemClock
 from dockyard.db import database as databases
 from dockyard.db import replication
 from dockyard.db.database import Database
@@ -21,8 +22,7 @@ from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.messaging.outbox import Outbox
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.redis_client import open_redis
+from dockyard.network.redis_client import open_redis
 from tests.integration.messaging.harness import TOPIC, make_event
 from tests.integration.runtime.test_connection_pool_faults import open_database
 from tests.postgres_servers import PrivatePostgres, restartable_postgres

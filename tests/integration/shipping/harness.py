@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from typing import Any
 
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from shipping import handlers
 from shipping.main import service
 from shop.actions import BOOK_SHIPMENT

@@ -6,9 +6,10 @@ import asyncpg
 import pytest
 
 from dockyard import ConflictError, ExecutionMode, RejectedError
+from dockyard.context.unit_of_work import open_unit
 from dockyard.db import find_schema_differences
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.runtime import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime
 from shipping.handlers import Dispatch, dispatch
 from shipping.main import service
 from shipping.models import Base
@@ -110,7 +111,7 @@ async def test_order_confirmation_does_not_release_a_cancelled_booking(shipping:
 
 async def test_booking_on_another_replica_delays_only_its_zone(shipping: RunningService) -> None:
     await set_capacity("tern", FR=2)
-    async with asyncio.TaskGroup() as group, shipping.context.unit() as unit:
+    async with asyncio.TaskGroup() as group, open_unit(shipping.context) as unit:
         commands = [ActionCommand(BOOK_SHIPMENT, name, request=BookShipment(address=address())) for name in "ab"]
         await shipping.context.get(ParticipantRuntime).execute_in_unit(unit, commands)
         german = group.create_task(book(shipping, "t1"))

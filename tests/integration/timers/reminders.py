@@ -10,8 +10,8 @@ from sqlalchemy import text
 
 from dockyard import RejectedError, Service, Transaction, UnavailableError
 from dockyard.auth import current_caller
-from dockyard.participant.commands import CommandHandler
-from dockyard.runtime import failpoints
+from dockyard.commands.command_handler import CommandHandler
+from dockyard.process import failpoints
 from tests.running_service import run_service
 
 SEED_SQL = ("CREATE TABLE sent (key text, note text)",)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from dockyard import RejectedError, Service, Transaction
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from dockyard.timers.schedules import Schedule
 from tests.conftest import DatabaseFactory
 from tests.integration.timers.reminders import INSERT_SENT, SEED_SQL

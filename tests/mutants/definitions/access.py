@@ -72,7 +72,7 @@ MUTANTS = (
     ),
     Mutant(
         "callers share idempotency keys",
-        "libs/dockyard/runtime/request_metadata.py",
+        "libs/dockyard/request/metadata.py",
         "key if caller is None else caller.own_key(key)",
         "key",
         ("tests/integration/auth/test_callers.py::test_callers_do_not_share_idempotency_keys",),
@@ -86,7 +86,7 @@ MUTANTS = (
     ),
     Mutant(
         "a subscriber's false offset makes the other groups repeat events",
-        "libs/dockyard/messaging/relay.py",
+        "libs/dockyard/messaging/reconciliation.py",
         "await self._shift(stream, claimed)",
         "await self._fast_forward(stream, state, claimed)",
         ("tests/integration/messaging/test_faulty_subscriber.py::test_a_false_offset_does_not_affect_another_group",),

@@ -5,14 +5,14 @@ from tests.mutants.mutant import Mutant
 MUTANTS = (
     Mutant(
         "the retry of a step must repeat its request",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "if request.is_saga_step and not row.is_choreographed:",
         "if False:",
         ("tests/integration/coordinator/test_unstored_rejections.py::test_changed_retry_gets_the_first_result",),
     ),
     Mutant(
         "a step's key is accepted for another call",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "== (row.action, row.mode, row.coordinator)",
         "!= ()",
         ("tests/conformance/test_barrier.py::test_saga_step_is_identified_by_its_key_and_call",),
@@ -40,7 +40,7 @@ MUTANTS = (
     ),
     Mutant(
         "the barrier checks before it inserts",
-        "libs/dockyard/execution/postgres_barrier.py",
+        "libs/dockyard/idempotency/postgres_barrier.py",
         "        inserted = await self._insert(new_rows)\n",
         "        stored = await self._load_existing([request.key for request, _ in new_rows])\n"
         "        inserted = dict.fromkeys({request.key for request, _ in new_rows} - stored.keys(), False)\n"
@@ -49,7 +49,7 @@ MUTANTS = (
     ),
     Mutant(
         "a compensation does not block its late action",
-        "libs/dockyard/execution/postgres_barrier.py",
+        "libs/dockyard/idempotency/postgres_barrier.py",
         "        inserted = await self._insert(new_rows)\n",
         "        do_keys = [request.key for request, _ in new_rows[len(requests) :]]\n"
         "        inserted = await self._insert(new_rows[: len(requests)])\n"
@@ -58,14 +58,14 @@ MUTANTS = (
     ),
     Mutant(
         "an action runs after its compensation",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()",
         "return InProgressVerdict()",
         ("tests/conformance/test_barrier.py::test_empty_compensation_suspends_its_action",),
     ),
     Mutant(
         "a result is replayed for a different request",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "    if not is_retry(request, own_row):\n        return KeyReusedVerdict()\n    return InProgressVerdict()",
         "    if own_row.result is None and not is_retry(request, own_row):\n"
         "        return KeyReusedVerdict()\n"
@@ -74,35 +74,35 @@ MUTANTS = (
     ),
     Mutant(
         "the result is not stored",
-        "libs/dockyard/execution/postgres_barrier.py",
+        "libs/dockyard/idempotency/postgres_barrier.py",
         "SET result = given.result",
         "SET result = barrier.result",
         ("tests/conformance/test_barrier.py::test_duplicate_claim_replays_the_stored_result",),
     ),
     Mutant(
         "a compensation does not get the result of its action",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "FirstAttemptVerdict(do_row.result)\n        if inserted and do_row.result is not None",
         "FirstAttemptVerdict()\n        if True",
         ("tests/conformance/test_barrier.py::test_undo_claim_carries_the_result_of_its_do",),
     ),
     Mutant(
         "an unused claim is not released",
-        "libs/dockyard/execution/postgres_barrier.py",
+        "libs/dockyard/idempotency/postgres_barrier.py",
         "await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))",
         "await self._load_existing(keys)",
         ("tests/conformance/test_barrier.py::test_released_claim_leaves_no_record",),
     ),
     Mutant(
         "a purged action runs again",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "if may_be_purged and request.key.operation is Operation.DO",
         "if False",
         ("tests/integration/participant/test_retention.py::test_action_after_the_purge_is_rejected_as_expired",),
     ),
     Mutant(
         "a purged action cannot be compensated",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()",
         "return EmptyCompensationVerdict()",
         ("tests/integration/participant/test_retention.py::test_effect_is_compensated_once_after_the_purge",),
@@ -118,7 +118,7 @@ MUTANTS = (
     ),
     Mutant(
         "a failed command keeps its idempotency key",
-        "libs/dockyard/execution/results.py",
+        "libs/dockyard/idempotency/results.py",
         "for key, outcome in new if isinstance(outcome, Exception)]",
         "for key, outcome in new if False]",
         (
@@ -134,7 +134,7 @@ MUTANTS = (
     ),
     Mutant(
         "a compensation ignores that its action's key may have been purged",
-        "libs/dockyard/execution/barrier.py",
+        "libs/dockyard/idempotency/barrier.py",
         "may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)",
         "pass",
         (
@@ -143,7 +143,7 @@ MUTANTS = (
     ),
     Mutant(
         "the purge deletes the only record from which an action can be compensated",
-        "libs/dockyard/participant/runtime.py",
+        "libs/dockyard/participant/registered_actions.py",
         "if self._finder is not None or self.missing_compensation:",
         "if True:",
         (

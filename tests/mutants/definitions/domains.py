@@ -21,7 +21,7 @@ MUTANTS = (
     ),
     Mutant(
         "a timeline reports a refund that did not happen",
-        "libs/dockyard/participant/audit_trail.py",
+        "libs/dockyard/admin/audit_trail.py",
         'self.labels.nothing_to_undo or f"nothing to undo for {self.step}"',
         "self.labels.compensated",
         (
@@ -30,7 +30,7 @@ MUTANTS = (
     ),
     Mutant(
         "a charge has the time of its first attempt",
-        "libs/dockyard/participant/audit_trail.py",
+        "libs/dockyard/admin/audit_trail.py",
         "(self.result and self.result.finished_at) or self.claimed_at",
         "self.claimed_at",
         (
@@ -60,14 +60,14 @@ MUTANTS = (
     ),
     Mutant(
         "a poll repeats the creating request",
-        "libs/dockyard/participant/external/executor.py",
+        "libs/dockyard/participant/external/calls.py",
         "if kind is call.kind else",
         "if True else",
         ("tests/integration/participant/test_pending_actions.py::test_polls_use_the_first_answer_and_outlive_the_key",),
     ),
     Mutant(
         "a call is repeated with an expired key",
-        "libs/dockyard/participant/external/executor.py",
+        "libs/dockyard/participant/external/calls.py",
         "self.functions.key_seconds_left(call)) <= 0:",
         "math.inf) <= 0:",
         ("tests/integration/participant/test_parked_calls.py::test_a_call_with_an_expired_key_is_not_repeated",),

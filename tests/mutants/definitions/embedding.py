@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant
 
-UNIT, TESTS = "libs/dockyard/core/joined_unit.py", "tests/integration/embedding/test_own_transaction.py"
+UNIT, TESTS = "libs/dockyard/context/joined_unit.py", "tests/integration/embedding/test_own_transaction.py"
 SURROUNDINGS = "tests/integration/embedding/test_surroundings.py"
 NOT_COMMITTED = (f"{TESTS}::test_nothing_is_stored_or_started_unless_the_session_commits_it",)
 
@@ -52,7 +52,7 @@ MUTANTS = (
     Mutant(
         "the platform gives an embedded service a new database, because dockyard.toml does not mark it",
         "libs/dockyard_cli/system.py",
-        "if service.process.is_embedded != spec.is_embedded:",
+        "if service.registry.process.is_embedded != spec.is_embedded:",
         "if False:",
         ("tests/unit/cli/test_system.py::test_a_service_that_disagrees_with_the_file_is_refused",),
     ),

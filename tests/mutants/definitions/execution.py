@@ -2,26 +2,26 @@
 
 from tests.mutants.mutant import Mutant
 
-ISOLATION = "tests/integration/execution/test_handler_isolation.py"
-STRAIGHT_PATH = "tests/integration/execution/test_straight_path.py"
-QUEUES = "tests/integration/execution/test_queues.py"
-EQUIVALENCE = "tests/integration/execution/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
+ISOLATION = "tests/integration/handlers/test_handler_isolation.py"
+STRAIGHT_PATH = "tests/integration/handlers/test_straight_path.py"
+QUEUES = "tests/integration/handlers/test_queues.py"
+EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
 
 MUTANTS = (
     Mutant(
         "the invocations of a group share their context variables",
-        "libs/dockyard/execution/watchdog.py",
+        "libs/dockyard/handlers/watchdog.py",
         "await _run_with_variables(coroutine, invocation.variables.copy())",
         "await coroutine",
         (f"{ISOLATION}::test_a_group_gives_each_invocation_its_own_context_variables",),
     ),
     Mutant(
         "a slow handler's transaction is not kept alive",
-        "libs/dockyard/execution/watchdog.py",
+        "libs/dockyard/handlers/watchdog.py",
         "await connection.keep_alive()",
         "pass",
         (
-            "tests/integration/execution/test_frozen_pivot.py::test_a_replica_frozen_inside_a_pivot_does_not_block_the_takeover",
+            "tests/integration/handlers/test_frozen_pivot.py::test_a_replica_frozen_inside_a_pivot_does_not_block_the_takeover",
         ),
     ),
     Mutant(
@@ -40,7 +40,7 @@ MUTANTS = (
     ),
     Mutant(
         "one handler can take every connection",
-        "libs/dockyard/execution/executor.py",
+        "libs/dockyard/handlers/executor.py",
         "self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2",
         "100",
         (f"{ISOLATION}::test_a_handler_that_always_hangs_leaves_connections_for_others",),
@@ -54,14 +54,14 @@ MUTANTS = (
     ),
     Mutant(
         "a group keeps its session after raw SQL",
-        "libs/dockyard/execution/invocations.py",
+        "libs/dockyard/handlers/invocations.py",
         "session.needs_reload or connection.raw_statement_count != statements",
         "session.needs_reload",
         (EQUIVALENCE,),
     ),
     Mutant(
         "a group keeps the changes of a rejected invocation",
-        "libs/dockyard/execution/invocations.py",
+        "libs/dockyard/handlers/invocations.py",
         "if session.has_changes or (",
         "if (",
         (EQUIVALENCE,),
@@ -75,14 +75,14 @@ MUTANTS = (
     ),
     Mutant(
         "a cancelled caller releases its ordering key",
-        "libs/dockyard/execution/executor.py",
+        "libs/dockyard/handlers/executor.py",
         "            if ticket.is_queued:\n",
         "            if True:\n",
         (f"{QUEUES}::test_an_invocation_keeps_its_ordering_key_after_its_caller_is_cancelled",),
     ),
     Mutant(
         "a rejection is stored with the handler's writes",
-        "libs/dockyard/execution/invocations.py",
+        "libs/dockyard/handlers/invocations.py",
         "        if unit.is_exclusive:\n",
         "        if False:\n",
         (f"{STRAIGHT_PATH}::test_a_rejection_counts_only_if_it_is_stored_first",),
@@ -103,7 +103,7 @@ MUTANTS = (
     ),
     Mutant(
         "the result of a call without hooks is not published",
-        "libs/dockyard/participant/external/executor.py",
+        "libs/dockyard/participant/external/calls.py",
         " and not self._listeners else None",
         " else None",
         (

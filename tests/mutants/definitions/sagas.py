@@ -63,7 +63,7 @@ MUTANTS = (
         "libs/dockyard/saga/state_machine.py",
         "max(saga.queue_wait_seconds, outage_seconds)",
         "outage_seconds",
-        ("tests/integration/execution/test_queues.py::test_only_attempts_that_never_began_are_not_counted",),
+        ("tests/integration/handlers/test_queues.py::test_only_attempts_that_never_began_are_not_counted",),
     ),
     Mutant(
         "direct start: the key of an unfinished saga is purged",
@@ -151,7 +151,7 @@ MUTANTS = (
     ),
     Mutant(
         "a misspelled field of an operator's signal is ignored",
-        "libs/dockyard/saga/admin/signals.py",
+        "libs/dockyard/admin/signals.py",
         "stored.get(name, MISSING)",
         "stored.get(name, item)",
         ("tests/unit/saga/test_operator_signals.py::test_an_invalid_signal_is_refused_with_the_expected_fields",),
@@ -263,7 +263,7 @@ MUTANTS = (
     ),
     Mutant(
         "a participant reports no rejection as stored",
-        "libs/dockyard/execution/results.py",
+        "libs/dockyard/idempotency/results.py",
         "details=stored.details, is_stored=True",
         "details=stored.details",
         (f"{UNSTORED_REJECTIONS}::test_stored_rejection_of_the_pivot_fails_the_saga",),
@@ -279,14 +279,14 @@ MUTANTS = (
     ),
     Mutant(
         "a result that cannot be decoded is reported as a rejection",
-        "libs/dockyard/execution/results.py",
+        "libs/dockyard/idempotency/results.py",
         "raise unreadable_result_error(error) from error",
         "raise",
         (f"{UNSTORED_REJECTIONS}::test_result_that_cannot_be_decoded_is_not_a_rejection",),
     ),
     Mutant(
         "a choreography publishes a rejection without asking the barrier",
-        "libs/dockyard/choreography/runner.py",
+        "libs/dockyard/choreography/reactions.py",
         "        if not isinstance(rule, ActionRule):\n            return RejectedError",
         "        if True:\n            return RejectedError",
         (f"{CHOREOGRAPHY}::test_an_invalid_duplicate_of_an_applied_action_publishes_no_rejection",),
@@ -335,7 +335,7 @@ MUTANTS = (
     ),
     Mutant(
         "a replica runs a saga that started with other steps",
-        "libs/dockyard/saga/runtime.py",
+        "libs/dockyard/saga/coordinator_runtime.py",
         "self.declared.find(instance.saga, instance.version, instance.steps_hash)",
         "self.declared.sagas.get((instance.saga, instance.version))",
         (f"{VERSIONS}::test_replica_leaves_alone_a_saga_that_started_with_other_steps",),

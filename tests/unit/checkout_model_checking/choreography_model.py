@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from dockyard import ExecutionMode
 from dockyard.choreography import ActionRule, Publish
 from dockyard.choreography.declarations import Rule
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from shop.checkout_steps import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS, STEPS
 from tests.checkout_event_helpers import RULES
 from tests.unit.checkout_model_checking import order_state_transitions

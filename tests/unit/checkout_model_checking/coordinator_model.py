@@ -11,7 +11,7 @@ from functools import lru_cache
 from itertools import product
 
 from dockyard import ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.definition import Decision, LocalActivity, RemoteActivity, SagaPlan

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from dockyard import ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 
 # Values of `CommandMessage.participant`: `ORDER`, or an index into `PARTICIPANTS`.
 ORDER = -1

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from dockyard import ExecutionMode
 from dockyard.errors import DockyardError
-from dockyard.execution.barrier import (
+from dockyard.idempotency.barrier import (
     BarrierClaimRequest,
     BarrierKey,
     BarrierRow,
@@ -28,7 +28,7 @@ from dockyard.execution.barrier import (
     do_key,
     evaluate_claim,
 )
-from dockyard.execution.results import StoredResult, is_unanswered, known_result
+from dockyard.idempotency.results import StoredResult, is_unanswered, known_result
 from shipping.domain import ShipmentStatus, status_after_confirm
 
 DONE, REJECTED, NO_RESPONSE = "done", "rejected", "no response"

@@ -12,7 +12,7 @@ from functools import cache
 from typing import NamedTuple
 
 from dockyard import ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external import plan
 from dockyard.participant.external.call_table import StepRecords, UnfinishedCall

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from dockyard.execution.barrier import Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.external.plan import Decision, NoCall, StepState
 from tests.unit.checkout_model_checking.conftest import StateCountReporter
 from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore

@@ -7,8 +7,8 @@ from typing import NamedTuple
 import pytest
 
 from dockyard import ExecutionMode
-from dockyard.execution.barrier import FirstAttemptVerdict, Operation
-from dockyard.execution.results import known_result
+from dockyard.idempotency.barrier import FirstAttemptVerdict, Operation
+from dockyard.idempotency.results import known_result
 from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
 from tests.unit.checkout_model_checking.participant_model import (
     DONE,

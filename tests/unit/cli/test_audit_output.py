@@ -2,7 +2,7 @@
 
 from rich.console import Console
 
-from dockyard.audit.runner import AuditReport
+from dockyard.audit.scan import AuditReport
 from dockyard_cli.commands import audit
 
 

@@ -9,8 +9,8 @@ from joserfc.jwk import ECKey
 
 from dockyard.auth import DevelopmentIssuer
 from dockyard.auth.development import LIFETIME_SECONDS
+from dockyard.clock import SystemClock
 from dockyard.errors import UnauthenticatedError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.console.links import redeem_code, sign_in_link
 from dockyard_cli.remote_deployment import RemoteDeployment
 from tests.tokens import ISSUER

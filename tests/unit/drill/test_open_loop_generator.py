@@ -5,7 +5,7 @@ from itertools import repeat
 
 import pytest
 
-from dockyard.runtime.clock import SystemClock
+from dockyard.clock import SystemClock
 from lab.load.open_loop import (
     REJECTION_STATUSES,
     ClientRetryProfile,

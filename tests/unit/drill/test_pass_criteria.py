@@ -8,7 +8,7 @@ from lab.commands.drill import SUMMARIES
 from lab.drill.definition import VIOLATIONS_METRIC
 from lab.drill.registry import DRILLS
 from lab.drill.report import ControlGroupCriterion, DrillReport, DrillResult, MetricLowerLimit, MetricUpperLimit
-from lab.run_without_safeguards import safeguards_without
+from lab.run_without_safeguards import NULL_OBJECTS
 
 DRILL = replace(
     DRILLS["overload"],
@@ -56,4 +56,4 @@ def test_the_command_line_has_every_drill() -> None:
 @pytest.mark.parametrize("name", DRILLS)
 def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
     for names in (*DRILLS[name].disabled_in_control.values(), *DRILLS[name].disabled_in_protected.values()):
-        safeguards_without(names)
+        assert set(names.split(",")) <= NULL_OBJECTS.keys()

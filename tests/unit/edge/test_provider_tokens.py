@@ -9,7 +9,7 @@ from joserfc.jwk import ECKey, Key
 
 from dockyard.auth.tokens import TokenPolicy, TokenVerifier
 from dockyard.errors import UnauthenticatedError
-from dockyard.runtime.settings import AuthSettings
+from dockyard.settings import AuthSettings
 from tests.fakes.manual_clock import ManualClock
 
 ISSUER, KEY = "https://id.example", ECKey.generate_key("P-256")

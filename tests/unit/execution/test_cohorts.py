@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.execution.cohorts import (
+from dockyard.batching.cohorts import (
     COHORT_SIZE_TARGET,
     LINGER_BATCH_DURATIONS,
     LINGER_SECONDS_MAX,

@@ -12,7 +12,7 @@ import pydantic
 import pytest
 from google.protobuf.type_pb2 import Field
 
-from dockyard.execution.fingerprints import fingerprint_of
+from dockyard.idempotency.fingerprints import fingerprint_of
 
 IDS = count(100)
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)

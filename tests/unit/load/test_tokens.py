@@ -8,8 +8,8 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey
 
+from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError, PermissionDeniedError, UnauthenticatedError
-from dockyard.runtime.clock import SystemClock
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.remote_deployment import RemoteDeployment
 from lab.drill.failover_load_client import FailoverLoadClient

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.process_liveness import ProcessIdentity
+from dockyard.process.liveness import ProcessIdentity
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import state
 from dockyard_cli.local.child_process import OsUser, check_reachable, find_blocking_directory

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.core.context import CLUSTER_POOL_SIZE, RESERVED_POOL_SIZE, SHORT_LOCK_POOL_SIZE
-from dockyard.runtime.settings import ServiceSettings
+from dockyard.context.framework_context import CLUSTER_POOL_SIZE, RESERVED_POOL_SIZE, SHORT_LOCK_POOL_SIZE
+from dockyard.settings import ServiceSettings
 from dockyard_cli.commands.up import REPLICAS_MAX
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.postgres import PostgresConfig, accepts_connections, read_data_version

@@ -12,17 +12,17 @@ from typing import Any
 import pytest
 
 from dockyard import ConflictError, Saga
+from dockyard.admin import OperatorRequest
+from dockyard.admin import repair_rules as rules
+from dockyard.admin.saga_timeline import SagaTarget
+from dockyard.admin.types import OperatorActionType
 from dockyard.jobs.retry_rule import RetryPolicy
-from dockyard.saga import OperatorRequest
-from dockyard.saga.admin import rules
-from dockyard.saga.admin.types import OperatorActionType
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import Decision, Step, StepKind
 from dockyard.saga.log import SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
-from dockyard.saga.timeline import SagaTarget
 from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.saga.model_checker import (
     DONE,

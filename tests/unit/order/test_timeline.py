@@ -2,7 +2,8 @@
 
 from datetime import UTC, datetime
 
-from dockyard.saga import Timeline, TimelineEntry, TimelineEntryKind
+from dockyard.admin import Timeline, TimelineEntry, TimelineEntryKind
+from dockyard.admin.timeline_entries import to_events
 from dockyard.saga.log import LogRecord
 from dockyard.saga.log_entries import (
     AnyLogEntry,
@@ -14,7 +15,6 @@ from dockyard.saga.log_entries import (
     TakenOver,
     UndoDecided,
 )
-from dockyard.saga.timeline_entries import to_events
 from order.redaction import hide_internal_details
 
 

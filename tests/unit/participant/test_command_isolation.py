@@ -8,6 +8,7 @@ from typing import Any, cast
 import grpc
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -19,12 +20,10 @@ from dockyard.grpc import multiplexer
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX
 from dockyard.grpc.stream_limits import STREAMS_MAX
 from dockyard.participant.action import Action
-from dockyard.participant.audit_trail import AuditTrail
 from dockyard.participant.grpc_commands import ActionDispatcher
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
+from dockyard.request.metadata import Deadline
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import Deadline
 from dockyard.saga.command_batches import create_command_batcher
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant
@@ -86,8 +85,8 @@ class Hotels:
         self.finished.append(name)
         return ECHO.result_codec.encode(Text(HUGE)) if name == "huge-result" else command.request
 
-    async def read_trail(self, transaction_id: str) -> AuditTrail:
-        return AuditTrail(transaction_id, [], [])
+    async def read_trail(self, transaction_id: str) -> participant_pb2.Trail:
+        return participant_pb2.Trail()
 
     async def send(self, name: str, text: str = "ok") -> Any:
         deadline = Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic())

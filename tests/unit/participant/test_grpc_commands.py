@@ -5,6 +5,7 @@ from typing import Any, cast
 
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.errors import (
     IdempotencyKeyReusedError,
     InDoubtError,
@@ -16,8 +17,7 @@ from dockyard.errors import (
 from dockyard.grpc.server import MESSAGE_BYTES_MAX
 from dockyard.participant.action import Action
 from dockyard.participant.grpc_commands import BatchRunner, CommandExecutor, decode_request
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import Priority, RequestMetadata, current_request, use_request_metadata
+from dockyard.request.metadata import Priority, RequestMetadata, current_request, use_request_metadata
 from dockyard.telemetry.tracing import current_ids, save_context
 from dockyard.v1 import participant_pb2
 from tests.participant_commands import DO, UNDO, summarise

@@ -9,10 +9,10 @@ import pytest_asyncio
 from fastapi import APIRouter, Depends, Header
 
 from dockyard.http.app import create_app
+from dockyard.request.metadata import Priority, current_request
 from dockyard.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
 from dockyard.resilience.admission_http import install_early_rejection, priority, rate_limit
 from dockyard.resilience.rate_limiter import LocalRateLimiter
-from dockyard.runtime.request_metadata import Priority, current_request
 from tests.fakes.manual_clock import ManualClock
 
 

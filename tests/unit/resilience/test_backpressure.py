@@ -3,8 +3,8 @@
 import pytest
 
 from dockyard.errors import OverloadedError
+from dockyard.process import lag_registry
 from dockyard.resilience.backpressure import Backpressure
-from dockyard.runtime import lag_registry
 
 LIMITS = {"checkouts": 0.1, "outbox": 30.0}
 

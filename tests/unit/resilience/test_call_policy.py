@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from dockyard.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
+from dockyard.request.metadata import ClientDisconnectFlag, Priority, RequestMetadata, use_request_metadata
 from dockyard.resilience.bulkhead import Bulkhead
 from dockyard.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.hedge import SAMPLES_MIN
-from dockyard.runtime.request_metadata import ClientDisconnectFlag, Priority, RequestMetadata, use_request_metadata
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.errors import UnavailableError
-from dockyard.runtime import lag_registry
-from dockyard.runtime.background_tasks import SupervisedTask, assign_task_names, retry_forever
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.process import lag_registry
+from dockyard.process.background_tasks import SupervisedTask, assign_task_names, retry_forever
+from dockyard.process.restart_policy import RestartPolicy
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from dockyard.batching.batcher import Batcher, BatchResultPendingError
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -18,8 +19,7 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
 )
-from dockyard.runtime.batching import Batcher, BatchResultPendingError
-from dockyard.runtime.request_metadata import ClientDisconnectFlag, RequestMetadata, use_request_metadata
+from dockyard.request.metadata import ClientDisconnectFlag, RequestMetadata, use_request_metadata
 from tests.fakes.manual_clock import ManualClock
 from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from dockyard.runtime.process_liveness import current_process_name, has_exited
+from dockyard.process.liveness import current_process_name, has_exited
 
-PRINT_NAME_SCRIPT = "import dockyard.runtime.process_liveness as p; print(p.current_process_name(),flush=True); input()"
+PRINT_NAME_SCRIPT = "import dockyard.process.liveness as p; print(p.current_process_name(),flush=True); input()"
 if sys.platform != "linux":
     pytest.skip("requires Linux: reads /proc", allow_module_level=True)
 

@@ -7,12 +7,12 @@ import httpx
 import pytest
 from fastapi import APIRouter
 
+from dockyard.batching.batcher import Batcher
+from dockyard.clock import StrayCancellationError, SystemClock
 from dockyard.errors import UnavailableError
 from dockyard.http.app import create_app
-from dockyard.runtime import lag_registry, progress
-from dockyard.runtime.background_tasks import retry_forever
-from dockyard.runtime.batching import Batcher
-from dockyard.runtime.clock import StrayCancellationError, SystemClock
+from dockyard.process import lag_registry, progress
+from dockyard.process.background_tasks import retry_forever
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import run_until_idle

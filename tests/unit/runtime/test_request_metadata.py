@@ -4,9 +4,9 @@ import math
 
 import pytest
 
+from dockyard.clock import SystemClock
 from dockyard.errors import UnavailableError
-from dockyard.runtime.clock import SystemClock
-from dockyard.runtime.request_metadata import (
+from dockyard.request.metadata import (
     BACKGROUND_METADATA,
     ClientDisconnectFlag,
     Priority,

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.runtime.restart_policy import RestartPolicy
+from dockyard.process.restart_policy import RestartPolicy
 
 POLICY = RestartPolicy(initial_delay_seconds=0.1, delay_seconds_max=5.0, stable_seconds=10.0)
 

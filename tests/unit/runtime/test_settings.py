@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.runtime.settings import InvalidSettingsError, ServiceSettings, load_migration_settings, load_settings
+from dockyard.settings import InvalidSettingsError, ServiceSettings, load_migration_settings, load_settings
 
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 

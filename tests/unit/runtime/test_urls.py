@@ -3,8 +3,8 @@
 import pytest
 from pydantic import ValidationError
 
-from dockyard.runtime.settings import DatabaseSettings
-from dockyard.runtime.urls import is_parseable_url, proxy_for
+from dockyard.network.urls import is_parseable_url, proxy_for
+from dockyard.settings import DatabaseSettings
 from dockyard_cli.local.process_specs import inherited_environ
 
 

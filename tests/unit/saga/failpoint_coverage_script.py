@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Any
 
 from dockyard.errors import InDoubtError, PendingError
-from dockyard.runtime import failpoints
+from dockyard.process import failpoints
 from dockyard.saga.definition import Activity, SagaPlan
 from dockyard.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance
 from dockyard.saga.log_entries import Started

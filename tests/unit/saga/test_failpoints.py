@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.runtime.failpoints import arm, failpoint
+from dockyard.process.failpoints import arm, failpoint
 from dockyard.saga.writer import saga_failpoints
 from tests.unit.saga.failpoint_coverage_script import CHECKOUT
 

@@ -10,9 +10,9 @@ import pytest
 from google.protobuf.source_context_pb2 import SourceContext
 from pydantic import BaseModel
 
+from dockyard.admin.signals import to_stored_signal
 from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec
-from dockyard.saga.admin.signals import to_stored_signal
 from dockyard.saga.definition import Step, WaitActivity
 
 

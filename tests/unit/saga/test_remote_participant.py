@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from dockyard import ExecutionMode
 from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
-from dockyard.execution.barrier import Operation
 from dockyard.grpc.multiplexer import StreamLostError
+from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action import Action
+from dockyard.request.metadata import Deadline
 from dockyard.resilience.call_policy import COMMAND_HEDGE_DELAY_SECONDS, CallPolicy
-from dockyard.runtime.request_metadata import Deadline
 from dockyard.saga.command_batches import CommandBatcher
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant

@@ -6,7 +6,7 @@ import pytest
 from pydantic import BaseModel, SecretStr
 
 from dockyard import Saga, SagaRun
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.execution_mode import ExecutionMode
 from dockyard.payloads import Codec
 from dockyard.saga.definition import Step
 from dockyard.saga.run import SagaStep

@@ -11,7 +11,6 @@ import httpx
 import pytest
 
 from dockyard.cluster.membership import ClusterMembership
-from dockyard.core.execution_mode import ExecutionMode
 from dockyard.errors import (
     ConflictError,
     DockyardError,
@@ -21,7 +20,8 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
 )
-from dockyard.execution.executor import QUEUE_TIMEOUT
+from dockyard.execution_mode import ExecutionMode
+from dockyard.handlers.executor import QUEUE_TIMEOUT
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import Saga, compile_saga
 from dockyard.saga.definition import Activity, SagaPlan, Step

@@ -9,12 +9,12 @@ import msgspec
 import pytest
 
 from dockyard import InDoubtError, RejectedError, SagaRun, UnavailableError
+from dockyard.admin.timeline_entries import saga_events
 from dockyard.payloads import contains_nul
 from dockyard.saga.definition import LOCAL, Activity, LocalActivity, SagaPlan, Step, StepKind
 from dockyard.saga.log_entries import StepDone, StepFailed, StepRejected
 from dockyard.saga.state_machine import DoStepInstruction, SagaState
 from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
-from dockyard.saga.timeline_entries import saga_events
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
 from tests.unit.saga.step_builders import Request, pivot, remote, retriable, step
 from tests.unit.saga.test_scheduler import running_scheduler

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from dockyard.cluster.membership import ClusterMembership
-from dockyard.runtime.process_liveness import current_process_name
+from dockyard.process.liveness import current_process_name
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import SagaInstance
 from dockyard.saga.log_entries import TakenOver

@@ -5,10 +5,11 @@ from typing import get_args
 
 import pytest
 
-from dockyard.execution.barrier import Operation
-from dockyard.participant.audit_trail import AuditTrail, TrailEvent
-from dockyard.saga import timeline
-from dockyard.saga.admin.types import StepProgress
+from dockyard.admin import saga_timeline as timeline
+from dockyard.admin.audit_trail import AuditTrail, TrailEvent
+from dockyard.admin.timeline_entries import count_outside_failures, saga_events, to_events
+from dockyard.admin.types import StepProgress
+from dockyard.idempotency.barrier import Operation
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import (
@@ -36,8 +37,7 @@ from dockyard.saga.log_entries import (
     UndoFailed,
     WokeUp,
 )
-from dockyard.saga.state_machine import fold
-from dockyard.saga.timeline_entries import count_outside_failures, saga_events, to_events
+from dockyard.saga.state_machine import describe_state, fold
 from tests.unit.saga.step_builders import pivot, retriable, step
 
 CHECKOUT = SagaPlan(
@@ -173,7 +173,7 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
 def test_timeline_describes_the_state_and_the_current_wait(
     entries: tuple[AnyLogEntry, ...], state: str, expected_wait: str
 ) -> None:
-    assert timeline.describe_state(fold(entries)) == state
+    assert describe_state(fold(entries)) == state
     stored = StoredSaga(SagaInstance("t1", "checkout", 1, {}, "", NOON), "running", records(*entries))
     assert timeline.describe_wait_since(CHECKOUT, stored, fold(entries)) == expected_wait
 

@@ -8,9 +8,9 @@ from opentelemetry import baggage, trace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode
 
+from dockyard.batching.batcher import Batcher
 from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
 from dockyard.resilience.call_policy import CallPolicy
-from dockyard.runtime.batching import Batcher
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import (
     UNTRACED,

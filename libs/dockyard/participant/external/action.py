@@ -4,27 +4,26 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 from typing import Any, TypeVar
 
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.commands.command_handler import PrefetchFunction
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import PendingError, RejectedError, StartupError
-from dockyard.execution.executor import HandlerOptions
-from dockyard.execution.results import from_outcome, to_result
-from dockyard.execution.signatures import check_handler
+from dockyard.handlers.executor import HandlerOptions
+from dockyard.handlers.signatures import check_handler
+from dockyard.idempotency.results import from_outcome, to_result
 from dockyard.jobs.queue import JobQueue
-from dockyard.participant.action import Action
+from dockyard.participant.action import Action, ActionLabels
 from dockyard.participant.action_command import ActionCommand, Pending
-from dockyard.participant.audit_trail import ActionLabels
-from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall
-from dockyard.participant.external.executor import ExternalExecutor, call_failpoints
+from dockyard.participant.external.calls import ExternalExecutor, call_failpoints
 from dockyard.participant.external.functions import DeclaredFunctions, ExternalCall, ExternalFunction, Hook
 from dockyard.participant.external.pending import WAKE_KIND, declare_wakes, request_poll
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.recovery import declare_recovery
 from dockyard.participant.external.resolution import CallResolver
 from dockyard.participant.external.transactions import AttemptRunning, Waiting
-from dockyard.participant.runtime import RegisteredAction
-from dockyard.runtime.failpoints import declare_failpoints
+from dockyard.participant.registered_actions import RegisteredAction
+from dockyard.process.failpoints import declare_failpoints
 from dockyard.transaction import Transaction
 
 RequestT = TypeVar("RequestT")
@@ -87,7 +86,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
 
     def __init__(
         self,
-        get_context: Callable[[], ServiceContext],
+        get_context: Callable[[], FrameworkContext],
         action: Action[RequestT, ResultT],
         function: CallFunction[RequestT, ResultT],
         labels: ActionLabels | None,
@@ -204,7 +203,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         self._functions.prefetch = load
         return load
 
-    def start(self, context: ServiceContext) -> None:
+    def start(self, context: FrameworkContext) -> None:
         """Start the action's background work. The service calls this at startup."""
         if self._has_phase(CallKind.CANCEL_PENDING) and self._functions.lacks_poll:
             raise StartupError(
@@ -221,7 +220,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         """The deadline of one invocation of a function."""
         return self._functions.timeout_seconds
 
-    async def execute(self, context: ServiceContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
+    async def execute(self, context: FrameworkContext, command: ActionCommand, deadline_at: float) -> ResultT | None:
         """Execute a command, and wait for the outside system. The framework calls this."""
         outcome = await context.get(self._create_executor).execute(command, deadline_at)
         return to_result(outcome, self.action.result_codec)
@@ -255,6 +254,6 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         declared = self._functions.by_kind[kind] = ExternalFunction(function)
         return declared
 
-    def _create_executor(self, context: ServiceContext) -> ExternalExecutor:
+    def _create_executor(self, context: FrameworkContext) -> ExternalExecutor:
         has_hooks = self._functions.has_hooks or self._finder is not None
         return ExternalExecutor(context, self._functions, has_hooks=has_hooks, is_private=self.is_private)

@@ -13,15 +13,16 @@ from msgspec.structs import replace
 from opentelemetry.trace import get_current_span
 from sqlalchemy import text
 
-from dockyard.core.context import SHORT_LOCK_TIMEOUT_SECONDS, ServiceContext, write_own_rows
-from dockyard.core.execution_mode import ExecutionMode
+from dockyard.batching.batcher import Batcher
+from dockyard.context.framework_context import SHORT_LOCK_TIMEOUT_SECONDS, FrameworkContext, write_own_rows
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection, Rows
 from dockyard.errors import LockTimeoutError, NotRepeatableError
-from dockyard.execution.barrier import BarrierKey, Operation
-from dockyard.execution.fingerprints import Fingerprint
-from dockyard.execution.postgres_barrier import may_be_purged_sql
-from dockyard.execution.results import NO_EFFECT, PendingAnswer, StoredResult
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import BarrierKey, Operation
+from dockyard.idempotency.fingerprints import Fingerprint
+from dockyard.idempotency.postgres_barrier import may_be_purged_sql
+from dockyard.idempotency.results import NO_EFFECT, PendingAnswer, StoredResult
 from dockyard.jobs.table import RESTART_SQL
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
@@ -29,7 +30,6 @@ from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
 from dockyard.payloads import to_safe_text
 from dockyard.resilience.failure_classification import requested_wait_seconds
-from dockyard.runtime.batching import Batcher
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import format_traceparent
 
@@ -289,7 +289,7 @@ class CallWriter:
         results: Stores a call's result. Its result is False if the call is locked, was pending or has finished.
     """
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._context = context
         self.intents: Batcher[UnfinishedCall, bool] = Batcher(
             "intents of outside calls", self._begin, key=lambda call: call.command.step_key

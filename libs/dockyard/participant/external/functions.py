@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.commands.command_handler import PrefetchFunction
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import ManualActionRequiredError as ManualActionRequiredError  # noqa: PLC0414  (exported)
 from dockyard.errors import PendingError, UnknownContractError, check_timedelta
-from dockyard.execution.executor import HandlerOptions
-from dockyard.execution.results import StoredResult
-from dockyard.execution.signatures import check_handler, decorator_name
+from dockyard.handlers.executor import HandlerOptions
+from dockyard.handlers.signatures import check_handler, decorator_name
+from dockyard.idempotency.results import StoredResult
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.commands import PrefetchFunction
 from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.plan import CallKind
 from dockyard.transaction import Transaction

@@ -10,7 +10,7 @@ from datetime import timedelta
 import msgspec
 from sqlalchemy import text
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import bigint_arrays
 from dockyard.db.connection import Connection
 from dockyard.errors import WAIT_MAX, DockyardError, ManualActionRequiredError, NotRepeatableError, PendingError
@@ -121,7 +121,7 @@ async def request_poll(connection: Connection, action: str, transaction_id: str,
         link_to_wait("refresh", transaction_id, call.step, call.traceparent)
 
 
-def declare_wakes(context: ServiceContext) -> None:
+def declare_wakes(context: FrameworkContext) -> None:
     """Declare the jobs that tell a coordinator that a pending or failed call has its result."""
 
     async def send(job: Job) -> None:

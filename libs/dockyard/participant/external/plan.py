@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 
-from dockyard.core.execution_mode import ExecutionMode
-from dockyard.execution.barrier import Operation
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import Operation
 
 
 class CallKind(StrEnum):

@@ -6,13 +6,13 @@ attempt is therefore never claimed. Only the job's attempts count as failures, h
 
 from contextlib import suppress
 
-from dockyard.core.context import ServiceContext
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InDoubtError, ManualActionRequiredError, NotRepeatableError, PendingError
 from dockyard.jobs.queue import FAILURES_MAX, LEASE_SECONDS_MIN, JobKind, JobQueue, UncountedError
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.table import Job
 from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall, load_calls
-from dockyard.participant.external.executor import ExternalExecutor, reporting_in_doubt
+from dockyard.participant.external.calls import ExternalExecutor, reporting_in_doubt
 from dockyard.telemetry.tracing import restore_context
 
 CONCURRENT_CALLS_MAX = 64
@@ -21,7 +21,7 @@ BACKOFF_SECONDS_MAX = 300.0
 BLOCKED_CHECK_SECONDS = 60.0
 
 
-def declare_recovery(context: ServiceContext, executor: ExternalExecutor) -> None:
+def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> None:
     """Finish an action's calls for which no caller waits. Call this at startup."""
     action, settings = executor.functions.action, context.settings
 

@@ -12,12 +12,12 @@ from pydantic import Field, JsonValue
 from sqlalchemy import text
 
 from dockyard.auth.routes import OPERATORS
-from dockyard.core.context import ServiceContext
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork, open_unit
 from dockyard.errors import ConflictError, InvalidRequestError, NotFoundError, RejectedError, UnknownContractError
-from dockyard.execution.barrier import Operation
-from dockyard.execution.results import StoredResult, to_stored
 from dockyard.http.json_bodies import StrictJsonRoute
+from dockyard.idempotency.barrier import Operation
+from dockyard.idempotency.results import StoredResult, to_stored
 from dockyard.jobs.table import RESTART_SQL
 from dockyard.messaging.dead_letters import (
     RECORD_CALL_ACTION,
@@ -28,7 +28,7 @@ from dockyard.messaging.dead_letters import (
 )
 from dockyard.participant.external import call_table
 from dockyard.participant.external.call_table import UnfinishedCall
-from dockyard.participant.external.executor import ExternalExecutor
+from dockyard.participant.external.calls import ExternalExecutor
 from dockyard.participant.external.transactions import CompletedCall
 from dockyard.payloads import check_size, contains_nul
 from dockyard.validation import JUSTIFICATION
@@ -90,7 +90,7 @@ class CallResolver:
         executors: The executor of each external action, by the action's name.
     """
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: FrameworkContext) -> None:
         self._context = context
         self.executors: dict[str, ExternalExecutor] = {}
 
@@ -106,7 +106,7 @@ class CallResolver:
             ConflictError: If an attempt is in flight, which may yet take effect.
             InvalidRequestError: If the result does not fit the call.
         """
-        async with self._context.unit() as unit:
+        async with open_unit(self._context) as unit:
             executor, call = await self._lock_call(unit, call_id)
             action_type = "took-effect" if took_effect else "no-effect"
             entry = await record_action(unit.connection, RECORD_CALL_ACTION, action_type, call_id, body)
@@ -153,7 +153,7 @@ def _to_result(call: UnfinishedCall, result: object) -> StoredResult:
     return StoredResult(check_size(codec.encode(codec.from_json(result)), "the result"))
 
 
-def resolution_router(get_context: Callable[[], ServiceContext]) -> APIRouter:
+def resolution_router(get_context: Callable[[], FrameworkContext]) -> APIRouter:
     """Create the admin routes under `/v1/messages` that resolve outside calls."""
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute, dependencies=OPERATORS)
 

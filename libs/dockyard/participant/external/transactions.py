@@ -7,16 +7,18 @@ from typing import Any
 
 from msgspec import structs
 
-from dockyard.core.unit_of_work import UnitOfWork
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import DockyardError, InvalidRequestError, PendingError, RejectedError, UnknownContractError
-from dockyard.execution.barrier import (
+from dockyard.handlers.invocations import invoke_handlers
+from dockyard.handlers.signatures import name_of
+from dockyard.idempotency.barrier import (
     BarrierKey,
     BarrierVerdict,
     FirstAttemptVerdict,
     Operation,
 )
-from dockyard.execution.invocations import invoke_handlers
-from dockyard.execution.results import (
+from dockyard.idempotency.postgres_barrier import PostgresBarrier
+from dockyard.idempotency.results import (
     CANCELLED_IN_DOUBT,
     NO_EFFECT,
     Outcome,
@@ -27,7 +29,6 @@ from dockyard.execution.results import (
     known_result,
     to_stored,
 )
-from dockyard.execution.signatures import name_of
 from dockyard.jobs.queue import JobQueue
 from dockyard.participant.action_command import ActionCommand, OutcomeListeners
 from dockyard.participant.external import call_table
@@ -98,7 +99,7 @@ class CallRecorder:
             commands: At most one for each step.
             will_call: True if the caller makes the returned calls itself, so that later attempts are retries.
         """
-        barrier = unit.context.safeguards.barrier(unit.connection)
+        barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
         claimed = await barrier.claim([command.claim_request for command in commands])
         verdicts = dict(zip(commands, claimed, strict=True))
         steps = await _lock_open_steps(unit, verdicts)
@@ -247,7 +248,7 @@ class CallRecorder:
                 (ended if is_stored else immediate)[command] = item
             elif not is_stored:
                 failed.append(command)
-        barrier = unit.context.safeguards.barrier(unit.connection)
+        barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
         await barrier.store_results([(command.key, result.encode()) for command, result in immediate.items()])
         await barrier.release([command.key for command in failed])
         now = unit.context.clock.now()
@@ -267,7 +268,7 @@ class CallRecorder:
         """Do what `call_table.end_calls` does, and let the work continue that has waited for a pending action."""
         ended = await call_table.end_calls(unit.connection, results)
         if decided := [command for command in results if ended.get(command.key)]:
-            await unit.context.safeguards.barrier(unit.connection).store_results(
+            await unit.context.safeguards.get(PostgresBarrier)(unit.connection).store_results(
                 [(item.key, structs.replace(results[item], pending=ended[item.key]).encode()) for item in decided]
             )
             unit.after_commit(unit.context.get(JobQueue).wake)

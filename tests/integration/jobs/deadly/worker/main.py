@@ -10,7 +10,7 @@ from sqlalchemy import Column, MetaData, Table, Text, insert
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import Aggregate, RecordedEvent, Saga, SagaRun, Service, Topic, Transaction, anonymous
-from dockyard.runtime.failpoints import kill_process
+from dockyard.process.failpoints import kill_process
 
 
 @dataclass(frozen=True)

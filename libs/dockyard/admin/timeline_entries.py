@@ -1,0 +1,307 @@
+"""Pure functions that turn saga logs and participants' audit trails into the entries of a timeline.
+
+A saga log knows that a command succeeded, but only the participant knows what it changed, and when. Where both record a
+command, the timeline therefore has the participant's entry. An entry from the log claims only what the log proves.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from dockyard.admin.audit_trail import AuditTrail, TrailOutcome
+from dockyard.admin.types import StepProgress, TimelineEntry, TimelineEntryKind
+from dockyard.errors import DockyardError, format_error, format_rejection
+from dockyard.execution_mode import UNDO_WORDS, ExecutionMode, UndoWords
+from dockyard.idempotency.barrier import Operation
+from dockyard.participant.action import format_fields
+from dockyard.saga.definition import Activity, LocalActivity, RemoteActivity, SagaPlan, Step
+from dockyard.saga.log import LogRecord, StoredSaga
+from dockyard.saga.log_entries import (
+    AnyLogEntry,
+    CancelRequested,
+    ConditionDecided,
+    DefaultUsed,
+    Ended,
+    FaultKind,
+    ForceClosed,
+    ItemsDecided,
+    Parked,
+    PivotDecided,
+    Resumed,
+    Skipped,
+    Started,
+    StepDone,
+    StepFailed,
+    StepPending,
+    StepRejected,
+    Suspended,
+    TakenOver,
+    UndoDecided,
+    UndoDone,
+    UndoFailed,
+    WokeUp,
+)
+
+Trails = Mapping[str, AuditTrail | DockyardError]
+
+
+class _CommandId(NamedTuple):
+    """The identity of a command in a distributed transaction. `key` is the step's name in the participant's records."""
+
+    participant: str
+    key: str
+    operation: Operation
+
+
+def format_time(at: datetime) -> str:
+    """Format a deadline, such as "2030-01-31 12:00:00 UTC"."""
+    return f"{at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def service_of(step: Step, coordinator: str) -> str:
+    """Return the name of the service that executes a step."""
+    return step.do.participant if isinstance(step.do, RemoteActivity) and not step.undoes else coordinator
+
+
+def merge_entries(
+    coordinator: str, sagas: Sequence[tuple[StoredSaga, SagaPlan | None]], trails: Trails, now: datetime
+) -> list[TimelineEntry]:
+    """Return the entries of a distributed transaction's sagas and audit trails, unsorted, with one for each command.
+
+    A saga has no plan if this replica does not declare its steps. Records that are missing get a placeholder at `now`.
+    """
+    outcomes = _outcomes_of(trails)
+    entries: list[TimelineEntry] = []
+    logged_undos: set[_CommandId] = set()
+    for stored, plan in sagas:
+        steps = _steps_by_name(plan)
+        for record, event in zip(stored.records, saga_events(stored, plan), strict=True):
+            step = steps.get(event.step)
+            activity = step and _activity_of(record.entry, step)
+            if isinstance(activity, RemoteActivity):
+                if _is_in_trail(record.entry, outcomes.get(_command_of(activity))):
+                    continue
+                if isinstance(record.entry, UndoDone):
+                    logged_undos.add(_command_of(activity))
+            if not (step and _is_bookkeeping(record.entry, step)):
+                entries.append(
+                    replace(event, service=service_of(step, coordinator) if activity and step else coordinator)
+                )
+    for service, trail in trails.items():
+        entries += _trail_entries(service, trail, logged_undos, now)
+    return entries
+
+
+def _outcomes_of(trails: Trails) -> dict[_CommandId, TrailOutcome]:
+    return {
+        _CommandId(service, event.step, event.operation): event.outcome
+        for service, trail in trails.items()
+        if isinstance(trail, AuditTrail)
+        for event in trail.events
+        if event.outcome is not TrailOutcome.PENDING
+    }
+
+
+def _steps_by_name(plan: SagaPlan | None) -> dict[str, Step]:
+    return {step.name: step for step in plan.steps} if plan else {}
+
+
+def _command_of(activity: RemoteActivity) -> _CommandId:
+    return _CommandId(activity.participant, activity.key, activity.operation)
+
+
+def _activity_of(entry: AnyLogEntry, step: Step) -> Activity | None:
+    """Return the activity whose response a log entry records, if it records one."""
+    if isinstance(entry, StepDone | StepRejected | StepFailed):
+        return step.do
+    return step.compensation if isinstance(entry, UndoDone | UndoFailed) else None
+
+
+def _is_in_trail(entry: AnyLogEntry, outcome: TrailOutcome | None) -> bool:
+    """Return whether the participant's event with this outcome says all that a log entry says."""
+    if isinstance(entry, StepRejected):
+        return entry.is_stored and outcome is TrailOutcome.REJECTED
+    return isinstance(entry, StepDone | UndoDone) and outcome in {TrailOutcome.APPLIED, TrailOutcome.NO_EFFECT}
+
+
+def _is_bookkeeping(entry: AnyLogEntry, step: Step) -> bool:
+    """Return whether a log entry is the only key of an `undo`, or the success of a step that does no work."""
+    if isinstance(entry, ItemsDecided):
+        return True  # A step with items is no longer in the plan.
+    return isinstance(entry, StepDone | UndoDone) and isinstance(step.do, LocalActivity) and step.do.handler is None
+
+
+def _trail_entries(
+    service: str, trail: AuditTrail | DockyardError, logged_undos: set[_CommandId], now: datetime
+) -> Iterator[TimelineEntry]:
+    if isinstance(trail, DockyardError):
+        kind = TimelineEntryKind.UNAVAILABLE
+        yield TimelineEntry(now, service, "records could not be read", detail=trail.message, kind=kind)
+        return
+    for event in trail.events:
+        # After a rollback, only the log may know whether there was something to roll back.
+        if (
+            event.outcome is not TrailOutcome.UNKNOWN
+            or _CommandId(service, event.step, event.operation) not in logged_undos
+        ):
+            kind = TimelineEntryKind.LOG if event.attempt else TimelineEntryKind.EFFECT
+            yield TimelineEntry(event.at, service, event.description, event.step, event.attempt, event.detail, kind)
+    if trail.purged:
+        yield TimelineEntry(now, service, "records purged", kind=TimelineEntryKind.PURGED)
+
+
+def mark_undone_effects(
+    steps: Sequence[StepProgress], trails: Trails, plan: SagaPlan | None = None, records: Sequence[LogRecord] = ()
+) -> tuple[StepProgress, ...]:
+    """Set `had_effect` of the steps whose compensation is done. Steps without a saga have their actions' names."""
+    outcomes, declared, known = _outcomes_of(trails), _steps_by_name(plan), _known_effects(records)
+
+    def mark(step: StepProgress) -> StepProgress:
+        activity = declared[step.name].compensation if step.name in declared else None
+        command = (
+            _command_of(activity)
+            if isinstance(activity, RemoteActivity)
+            else _CommandId(step.service, step.name, Operation.UNDO)
+        )
+        match outcomes.get(command):
+            case TrailOutcome.APPLIED:
+                return replace(step, had_effect=True)
+            case TrailOutcome.NO_EFFECT:
+                return replace(step, had_effect=False, status="not-run" if step.status == "unknown" else step.status)
+            case _:
+                return replace(step, had_effect=True if step.status == "done" else known.get(step.name))
+
+    return tuple(mark(step) if step.compensation == "done" else step for step in steps)
+
+
+def count_outside_failures(steps: Sequence[StepProgress], trails: Trails) -> tuple[StepProgress, ...]:
+    """Set `outside_failures` of each step from its participant's audit trail."""
+    failures = Counter(
+        (service, event.step)
+        for service, trail in trails.items()
+        if isinstance(trail, AuditTrail)
+        for event in trail.events
+        if event.attempt and event.operation is Operation.DO
+    )
+    return tuple(replace(step, outside_failures=failures[step.service, step.key]) for step in steps)
+
+
+def _known_effects(records: Sequence[LogRecord]) -> dict[str, bool]:
+    """Return whether each step has taken effect, for the steps of which a log proves either."""
+    return {
+        entry.step: isinstance(entry, StepDone)
+        for entry in (record.entry for record in records)
+        if isinstance(entry, StepDone) or (isinstance(entry, StepRejected) and entry.is_stored)
+    }
+
+
+def saga_events(saga: StoredSaga, plan: SagaPlan | None = None) -> list[TimelineEntry]:
+    """Return one timeline entry for each record of a stored saga.
+
+    If its first process crashed before it wrote the log, `Started` has the time of the takeover. The saga's stored
+    start time replaces that.
+    """
+    events = to_events(saga.records, saga.instance.saga, plan)
+    if len(events) > 1 and isinstance(saga.records[1].entry, TakenOver):
+        events[0] = replace(events[0], at=saga.instance.started_at)
+    return events
+
+
+def to_events(records: Sequence[LogRecord], name: str = "saga", plan: SagaPlan | None = None) -> list[TimelineEntry]:
+    """Convert the log records of the saga `name` to timeline entries in the same order, without a service's name."""
+    describer = _LogDescriber(records, name, plan)
+    return [
+        TimelineEntry(record.at, "", *describer.describe(record.entry), kind=TimelineEntryKind.LOG)
+        for record in records
+    ]
+
+
+class _LogDescriber:
+    """The wording of one saga's log entries, which depends on its mode and on its other entries."""
+
+    def __init__(self, records: Sequence[LogRecord], name: str, plan: SagaPlan | None) -> None:
+        self._name = name
+        self._steps = _steps_by_name(plan)
+        self._mode = plan.mode if plan else ExecutionMode.IMMEDIATE
+        self._effects = _known_effects(records)
+        self._rejections = {record.entry.message for record in records if isinstance(record.entry, StepRejected)}
+
+    def describe(self, entry: AnyLogEntry) -> tuple[str, str, int, str]:
+        """Return the (description, step, attempt, detail) of the timeline entry for a log entry."""
+        match entry:
+            case Started():
+                return f"{self._name} started", "", 0, ""
+            case TakenOver(replica=replica):
+                return "taken over by another process", "", 0, f"{replica}; steps without a logged result are retried"
+            case Suspended(until=until):
+                return "waiting", "", 0, f"until {format_time(until)} at the latest"
+            case WokeUp():
+                return "woke up", "", 0, ""
+            case ConditionDecided(step=step, value=value):
+                return (
+                    f"{step} {'needed' if value else 'not needed'}",
+                    step,
+                    0,
+                    f"its condition is {str(value).lower()}",
+                )
+            case ItemsDecided(step=step, keys=keys):
+                return f"items of {step} decided", step, 0, ", ".join(keys) or "none"
+            case StepPending(step=step, message=message, until=until):
+                return f"{step} {'is pending' if until else 'timed out'}", step, 0, message
+            case DefaultUsed(step=step, result=result):
+                return f"{step} timed out; continuing with its default", step, 0, format_fields(result)
+            case StepDone(step=step, result=result):
+                return f"{step} done", step, 0, self._describe_result(step, result)
+            case StepRejected(step=step, code=code, message=message):
+                return format_rejection(step, code), step, 0, message
+            case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
+                effect = " without effect" if kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED} else ", outcome unknown"
+                return f"{step} failed{effect}", step, attempt, message
+            case PivotDecided(step=step):
+                detail = f"if this step succeeds, no step will be {UNDO_WORDS[self._mode].participle}"
+                return f"pivot reached: {step}", step, 0, detail
+            case UndoDecided(step=step, code=code, message=message):
+                detail = "" if message in self._rejections else message
+                return f"{UNDO_WORDS[self._mode].noun} started: {format_error(code)}", step, 0, detail
+            case UndoDone(step=step, result=result):
+                return self._describe_undo(step), step, 0, format_fields(result)
+            case UndoFailed(step=step, attempt=attempt, message=message):
+                return f"{self._undo_words(step).noun} of {step} failed", step, attempt, message
+            case CancelRequested(reason=reason, code=code):
+                return code.replace("-", " "), "", 0, reason
+            case Parked(reason=reason):
+                return "parked", "", 0, reason
+            case Resumed(operator=operator, justification=justification):
+                return f"resumed by {operator}", "", 0, justification
+            case Skipped(step=step, operator=operator, justification=justification, evidence=evidence):
+                return f"{step} skipped by {operator}", step, 0, f"{justification}; evidence: {evidence}"
+            case ForceClosed(operator=operator, justification=justification):
+                return f"closed by {operator}", "", 0, justification
+            case Ended(outcome=outcome):
+                return f"{self._name} ended: {outcome}", "", 0, ""
+
+    def _describe_undo(self, step: str) -> str:
+        had_effect, undone = self._effects.get(step), f"{step} {self._undo_words(step).participle}"
+        if had_effect is None:
+            return f"{undone}, if it had taken effect"
+        return undone if had_effect else f"nothing to undo for {step}"
+
+    def _undo_words(self, step: str) -> UndoWords:
+        """Return the words for one step. A local step is compensated in every mode."""
+        activity = self._remote_activity(step)
+        return UNDO_WORDS[activity.mode if activity else ExecutionMode.IMMEDIATE]
+
+    def _describe_result(self, step: str, result: Any) -> str:
+        activity = self._remote_activity(step)
+        if activity is None or result is None:
+            return format_fields(result)
+        try:
+            return activity.action.describe_result(activity.action.result_codec.from_json(result))
+        except DockyardError:  # Another release has stored it.
+            return format_fields(result)
+
+    def _remote_activity(self, step: str) -> RemoteActivity | None:
+        activity = self._steps[step].do if step in self._steps else None
+        return activity if isinstance(activity, RemoteActivity) else None

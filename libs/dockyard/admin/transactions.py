@@ -1,0 +1,607 @@
+"""The queries and operator actions behind the admin API, and the audit log that also makes the actions idempotent.
+
+An action's saga log entry, local steps and audit log record commit in one database transaction.
+"""
+
+import asyncio
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Any, Protocol, runtime_checkable
+
+from sqlalchemy import text
+
+from dockyard.admin import repair_rules as rules
+from dockyard.admin import signals
+from dockyard.admin.audit_trail import AuditTrail, read_trail, trail_from_proto
+from dockyard.admin.repair_rules import EffectsReport, ExpectedEffect
+from dockyard.admin.saga_timeline import SagaTarget, build_timeline, describe_progress, summarise
+from dockyard.admin.timeline_entries import Trails, count_outside_failures, mark_undone_effects
+from dockyard.admin.types import (
+    DistributedTransactionDetail,
+    DistributedTransactionPage,
+    DistributedTransactionQuery,
+    DistributedTransactionSource,
+    DistributedTransactionSummary,
+    OperatorAction,
+    OperatorActionPage,
+    OperatorActionResult,
+    OperatorActionType,
+    OperatorRequest,
+    StateCounts,
+    Timeline,
+    TimelineEntry,
+    TimelineEntryKind,
+    VersionList,
+    VersionSummary,
+)
+from dockyard.context.unit_of_work import open_unit
+from dockyard.db.batch_sql import text_arrays
+from dockyard.db.connection import Connection
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    HandlerTimeoutError,
+    IdempotencyKeyReusedError,
+    InvalidRequestError,
+    NotFoundError,
+)
+from dockyard.http.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token
+from dockyard.payloads import describe_exception
+from dockyard.request.metadata import callers_key
+from dockyard.saga import decisions
+from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.coordinator_runtime import CoordinatorRuntime, other_steps_error, participants_of
+from dockyard.saga.definition import Decision
+from dockyard.saga.local_steps import run_in_unit
+from dockyard.saga.log import ENDED, LogAppendRequest, LogConflictError, LogRecord, StoredSaga
+from dockyard.saga.log_entries import AnyLogEntry, Skipped
+from dockyard.saga.postgres_log import append_records
+from dockyard.saga.run import transaction_id_of
+from dockyard.saga.versions import list_unfinished
+from dockyard.saga.waits import SignalOutcome
+from dockyard.telemetry.logs import get_logger
+from dockyard.transaction import Transaction
+from dockyard.v1 import participant_pb2, participant_pb2_grpc
+from dockyard.validation import TRANSACTION_ID
+
+ACTIVE_STATES, ENDED_STATES = ("running", "compensating", "parked"), ("completed", "compensated")
+UNFINISHED_STATES = (*ACTIVE_STATES, "waiting")
+# The states that each value of the `state` filter selects. By default, waiting sagas must not bury the others.
+STATE_FILTERS = {
+    "": ACTIVE_STATES,
+    **{state: (state,) for state in (*UNFINISHED_STATES, *ENDED_STATES)},
+    "unfinished": UNFINISHED_STATES,
+    "all": (*UNFINISHED_STATES, *ENDED_STATES),
+}
+# Sorts after every transaction id.
+ID_MAX = "\x7f"
+EVIDENCE_CHECK_TIMEOUT_SECONDS = 5.0
+OUTCOMES = {
+    OperatorActionType.RETRY: "resumed",
+    OperatorActionType.SKIP: "skipped",
+    OperatorActionType.COMPENSATE: "aborted",
+    OperatorActionType.CLOSE: "closed-rejected",
+}
+
+# The first three branches use partial indexes. The last one scans the primary key, and only if it can match.
+_SELECT_IDS = """
+    (SELECT saga_id FROM dockyard.sagas
+      WHERE status IN ('running', 'compensating') AND status = ANY(:states) AND {page})
+    UNION ALL
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'parked' AND 'parked' = ANY(:states) AND {page})
+    UNION ALL
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'waiting' AND 'waiting' = ANY(:states) AND {page})
+    UNION ALL
+    (SELECT saga_id FROM dockyard.sagas WHERE status = 'ended' AND :states && ARRAY['completed', 'compensated']
+        AND CASE outcome WHEN 'completed' THEN outcome ELSE 'compensated' END = ANY(:states) AND {page})
+"""
+_FILTERS = ":kind IN ('', saga) AND (:business_key = '' OR business_key = :business_key)"
+# By the value of `newest_first`.
+SELECT_IDS = {
+    newest_first: text(_SELECT_IDS.format(page=f"{_FILTERS} AND {page} LIMIT :limit")).bindparams(
+        *text_arrays("states")
+    )
+    for newest_first, page in (
+        (False, "saga_id > :after ORDER BY saga_id"),
+        (True, "saga_id < :after ORDER BY saga_id DESC"),
+    )
+}
+COUNTED_ROWS_MAX = 10_000
+# Reads the unfinished rows through partial indexes, and of the others only those with the highest ids.
+COUNT_STATES = text(
+    """
+    SELECT CASE WHEN status = 'aborted' THEN 'compensating' WHEN status <> 'ended' THEN status
+                WHEN outcome = 'completed' THEN outcome ELSE 'compensated' END AS state, count(*) AS total
+      FROM (SELECT saga_id, status, outcome FROM dockyard.sagas
+             WHERE status IN ('running', 'compensating') OR status = 'parked' OR status = 'waiting'
+            UNION (SELECT saga_id, status, outcome FROM dockyard.sagas ORDER BY 1 DESC LIMIT :limit)
+            UNION SELECT transaction_id, status, outcome FROM dockyard.tracked_choreographies WHERE status <> 'ended'
+            UNION (SELECT transaction_id, status, outcome FROM dockyard.tracked_choreographies
+                    ORDER BY 1 DESC LIMIT :limit)) AS counted
+     GROUP BY 1
+    """
+)
+# This scans the table, because ids with different prefixes do not sort by time. An index would slow every saga.
+SELECT_LATEST_ID = text("SELECT saga_id FROM dockyard.sagas ORDER BY started_at DESC LIMIT 1")
+
+# A concurrent request with the same key waits here until the first one ends. The table is append-only, so the action is
+# inserted only when its outcome is known.
+LOCK_KEY = text("SELECT pg_advisory_xact_lock(hashtext('operator_actions'), hashtext(:key))")
+INSERT_ACTION = text(
+    """
+    INSERT INTO dockyard.operator_actions
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
+            evidence, outcome, rejected, at, forced, records)
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification,
+            :evidence, :outcome, :rejected, :at, :forced, :records)
+    ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
+    """
+)
+
+_SELECT_ACTIONS = """
+    SELECT action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at, forced,
+           records, fingerprint FROM dockyard.operator_actions
+"""
+SELECT_ACTION_BY_KEY = text(_SELECT_ACTIONS + "WHERE idempotency_key = :key AND NOT rejected")
+SELECT_ACTIONS = text(_SELECT_ACTIONS + "WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit")
+SELECT_ACTIONS_OF_TRANSACTION = text(
+    _SELECT_ACTIONS + "WHERE transaction_id = :id AND action_id < :before ORDER BY action_id DESC LIMIT :limit"
+)
+SELECT_SIGNALS = text(
+    """
+    SELECT at, step, operator, outcome, justification FROM dockyard.operator_actions
+     WHERE transaction_id = ANY(:saga_ids) AND action_type = 'signal' AND NOT rejected ORDER BY action_id LIMIT 100
+    """
+).bindparams(*text_arrays("saga_ids"))
+# Sorts after every action id.
+ACTION_ID_MAX = "act_~"
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Applied:
+    """The result of an action for the audit log, and what the participants' records must show for it to commit."""
+
+    outcome: str
+    expected: Sequence[ExpectedEffect] = ()
+    step: str = ""
+
+
+@runtime_checkable
+class _ChoreographySource(DistributedTransactionSource, Protocol):
+    """A source whose timelines also depend on the participants' audit trails."""
+
+    def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline: ...
+
+
+class DistributedTransactionAdmin:
+    """The operator's view of a coordinator's sagas, and of the distributed transactions that `source` adds."""
+
+    def __init__(
+        self, runtime: CoordinatorRuntime, source: DistributedTransactionSource | None, participants: Sequence[str]
+    ) -> None:
+        self._runtime = runtime
+        self._context = runtime.context
+        self._source = source
+        # Those of the sagas, and those of the choreographies.
+        self._participants = [*dict.fromkeys([*runtime.participants, *participants])]
+
+    async def list_transactions(
+        self,
+        state: str,
+        page_size: int,
+        page_token: str,
+        *,
+        kind: str = "",
+        prefix: str = "",
+        newest_first: bool = False,
+        business_key: str = "",
+    ) -> DistributedTransactionPage:
+        """Return a page of distributed transactions in id order, omitting sagas whose log this replica cannot read."""
+        if state not in STATE_FILTERS:
+            choices = ", ".join(filter(None, STATE_FILTERS))
+            raise InvalidRequestError(f"state must be empty or one of {choices}, not {state[:40]!r}")
+        scope = ("transactions", state, kind, prefix, str(newest_first), business_key)
+        after = decode_page_token(page_token, *scope) or (prefix + ID_MAX if newest_first else _id_before(prefix))
+        query = DistributedTransactionQuery(
+            states=STATE_FILTERS[state], kind=kind, newest_first=newest_first, after=after, limit=page_size + 1
+        )
+        async with self._context.database.read() as connection:
+            params = {"states": [*query.states], "kind": kind, "after": after, "limit": query.limit}
+            rows = await connection.execute(SELECT_IDS[newest_first], params | {"business_key": business_key})
+        others = await self._source.list_page(query) if self._source and not business_key else ()
+        found = {*rows.column(), *(other.transaction_id for other in others)}
+        ids = sorted((key for key in found if key.startswith(prefix)), reverse=newest_first)
+        page = ids[:page_size]
+        summaries = [*others, *map(self._summarise, (await self._runtime.log.load(page)).values())]
+        by_id = {summary.transaction_id: self._with_state_and_age(summary) for summary in summaries}
+        next_token = encode_page_token(page[-1] if len(ids) > page_size else "", *scope)
+        return DistributedTransactionPage([by_id[key] for key in page if key in by_id], next_token)
+
+    async def find_latest(self) -> DistributedTransactionPage:
+        """Return a page with the distributed transaction that started last, or an empty page if there is none."""
+        async with self._context.database.read() as connection:
+            saga_ids = (await connection.execute(SELECT_LATEST_ID)).column()
+        query = DistributedTransactionQuery(
+            states=STATE_FILTERS["all"], kind="", newest_first=True, after=ID_MAX, limit=1
+        )
+        others = await self._source.list_page(query) if self._source else ()
+        summaries = [*others, *map(self._summarise, (await self._runtime.log.load(saga_ids)).values())]
+        latest = max(summaries, key=lambda summary: summary.started_at, default=None)
+        return DistributedTransactionPage([await self._get_summary(latest.transaction_id)] if latest else [], "")
+
+    async def count_states(self) -> StateCounts:
+        """Count the distributed transactions by state. The cost does not grow with the number of ended ones."""
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(COUNT_STATES, {"limit": COUNTED_ROWS_MAX})
+        counts = {row.state: row.total for row in rows}
+        return StateCounts(counts, sum(counts.values()) >= COUNTED_ROWS_MAX)
+
+    async def list_versions(self) -> VersionList:
+        """Return the number of unfinished sagas of each version that has some."""
+        async with self._context.database.read() as connection:
+            all_unfinished = await list_unfinished(connection)
+        versions = [
+            VersionSummary(
+                kind=unfinished.saga,
+                version=unfinished.version,
+                unfinished=unfinished.total,
+                parked=unfinished.parked,
+                waiting=unfinished.waiting,
+                oldest_started_at=unfinished.oldest_started_at,
+                differences=self._runtime.declared.find_differences(unfinished),
+            )
+            for unfinished in all_unfinished
+        ]
+        return VersionList(versions)
+
+    async def get_transaction(self, transaction_id: str) -> DistributedTransactionDetail:
+        """Return a distributed transaction, finished or not, with the latest actions on it. Raises `NotFoundError`."""
+        summary = await self._get_summary(transaction_id)
+        return DistributedTransactionDetail(summary, (await self.list_actions(transaction_id, PAGE_SIZE, "")).actions)
+
+    async def list_actions(self, transaction_id: str, page_size: int, page_token: str) -> OperatorActionPage:
+        """Return a page of the audit log, newest first, for one transaction id or for all if it is empty."""
+        before = decode_page_token(page_token, "actions", transaction_id)
+        params = {"before": before or ACTION_ID_MAX, "limit": page_size + 1}
+        async with self._context.database.read() as connection:
+            if transaction_id:
+                rows = await connection.execute(SELECT_ACTIONS_OF_TRANSACTION, {**params, "id": transaction_id})
+            else:
+                rows = await connection.execute(SELECT_ACTIONS, params)
+        actions = [_to_action(columns) for *columns, _ in rows]
+        last = actions[page_size - 1].action_id if len(actions) > page_size else ""
+        return OperatorActionPage(actions[:page_size], encode_page_token(last, "actions", transaction_id))
+
+    async def get_timeline(self, saga_id: str) -> Timeline:
+        """Return the timeline of the distributed transaction that a saga belongs to. Raises `NotFoundError`."""
+        context, transaction_id = self._context, transaction_id_of(TRANSACTION_ID.check("transaction_id", saga_id))
+        saga_ids = await self._runtime.list_saga_ids(transaction_id)
+        sagas = await self._load_readable(saga_ids)
+        has_saga = transaction_id in saga_ids
+        own = await self._source.get_timeline(transaction_id, has_saga=has_saga) if self._source else None
+        if own is None and not sagas:
+            raise NotFoundError(f"transaction {transaction_id} not found")
+        definitions = [saga for _, saga in sagas if saga]
+        knows_all_steps = has_saga and len(definitions) == len(sagas)
+        participants = participants_of(*definitions) if knows_all_steps else self._participants
+        trails = await self._fetch_trails(participants, transaction_id, context.settings.audit_trail_timeout_seconds)
+        if own and isinstance(self._source, _ChoreographySource):
+            own = self._source.add_reactions(own, trails)
+        plans = [(stored, SagaTarget.of(saga, stored).saga.plan if saga else None) for stored, saga in sagas]
+        timeline = build_timeline(context.name, own, plans, trails, context.clock.now())
+        steps = mark_undone_effects(timeline.steps, trails)
+        for stored, saga in sagas:
+            if saga and stored.instance.saga_id == saga_id:
+                target = SagaTarget.of(saga, stored)
+                steps = tuple(describe_progress(context.name, saga.plan, target))
+                steps = mark_undone_effects(steps, trails, target.saga.plan, stored.records)
+        has_waits = any(saga is None or saga.plan.signal_steps for _, saga in sagas)
+        entries = [*timeline.entries, *(await self._list_signals(saga_ids) if has_waits else ())]
+        # A published event has the time of the effect that it reports, and follows it.
+        entries.sort(key=lambda entry: (entry.at, entry.kind is TimelineEntryKind.MESSAGE))
+        return replace(timeline, entries=tuple(entries), steps=count_outside_failures(steps, trails))
+
+    async def _list_signals(self, saga_ids: Sequence[str]) -> list[TimelineEntry]:
+        """Return an entry for each signal that an operator has sent. The saga log does not know a signal's sender."""
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(SELECT_SIGNALS, {"saga_ids": list(saga_ids)})
+        service, kind = self._context.name, TimelineEntryKind.LOG
+        return [
+            TimelineEntry(at, service, f"{step} signalled by {operator}", step, 0, f"{outcome}; {reason}", kind)
+            for at, step, operator, outcome, reason in rows
+        ]
+
+    async def act(self, request: OperatorRequest) -> OperatorActionResult:
+        """Execute an operator's action once per idempotency key, and audit it even if it is rejected.
+
+        Raises:
+            InvalidRequestError: If a field is missing or malformed, or a signal does not fit its wait.
+            NotFoundError: If the transaction does not exist.
+            IdempotencyKeyReusedError: If the key was used with a different request.
+            ConflictError: If the transaction's state does not allow the action, or has changed meanwhile.
+        """
+        draft = self._draft(request)
+        try:
+            action = await self._act(request, draft, frozenset())
+        except (ConflictError, IdempotencyKeyReusedError, NotFoundError) as error:
+            rejected = replace(draft, outcome=f"rejected: {error.code}")
+            _log_action("admin action rejected", rejected)
+            async with self._context.database.transaction() as connection:
+                await _insert_action(connection, request, rejected, rejected=True)
+            raise
+        return OperatorActionResult(action, await self._get_summary(request.transaction_id))
+
+    async def _act(self, request: OperatorRequest, draft: OperatorAction, skipped: frozenset[str]) -> OperatorAction:
+        """Execute an action. A forced close starts again without each local step whose timeout has rolled it back."""
+        try:
+            return await self._try_action(request, draft, skipped)
+        except _StepTimedOutError as error:
+            return await self._act(request, draft, skipped | {error.step})
+
+    async def _try_action(
+        self, request: OperatorRequest, draft: OperatorAction, skipped: frozenset[str]
+    ) -> OperatorAction:
+        target = await self._load_target(request.transaction_id)
+        # Before the database transaction, which must not wait for other services.
+        reports = await self._fetch_reports(request, target)
+        draft = replace(draft, records="; ".join(map(str, reports.values())))
+        async with open_unit(self._context) as unit:
+            if (previous := await _claim_key(unit.connection, request)) is not None:
+                return previous
+            tx = Transaction(unit, transaction_id_of(request.transaction_id))
+            if request.action_type is OperatorActionType.SIGNAL:
+                applied = await self._signal(tx, request, target)
+            elif isinstance(target, SagaTarget):
+                applied = await self._apply_to_saga(tx, request, target, skipped)
+            else:
+                applied = await self._apply_to_other(tx, request, target)
+            if not request.force:
+                rules.verify_evidence(applied.expected, reports)
+            action = replace(draft, step=applied.step, outcome=applied.outcome)
+            await _insert_action(unit.connection, request, action, rejected=False)
+        _log_action("admin action executed", action)
+        if isinstance(target, SagaTarget) and target.state.parked is not None:
+            self._runtime.scheduler.poll_soon()
+        return action
+
+    async def _signal(
+        self, tx: Transaction, request: OperatorRequest, target: SagaTarget | DistributedTransactionSummary
+    ) -> _Applied:
+        saga = self._runtime.find_definition(target.stored.instance) if isinstance(target, SagaTarget) else None
+        if saga is None:
+            raise ConflictError(f"{request.transaction_id} is not a saga, so it takes no signal", code="unknown-wait")
+        step = signals.choose_step(saga.plan, request.step)
+        signal = signals.to_stored_signal(step, request.evidence)
+        outcome = await self._runtime.signal(tx, request.transaction_id, step.name, signal)
+        if outcome is SignalOutcome.TOO_LATE:
+            raise ConflictError(
+                f"the signal for {step.name} is too late: its timeout, an abort or another signal came first, or the"
+                " saga has failed or does not need this wait",
+                code="signal-too-late",
+            )
+        return _Applied(outcome.value, step=step.name)
+
+    async def _apply_to_saga(
+        self, tx: Transaction, request: OperatorRequest, target: SagaTarget, skipped: frozenset[str]
+    ) -> _Applied:
+        saga_id, outcome = request.transaction_id, OUTCOMES[request.action_type]
+        row = await decisions.lock(tx.connection, saga_id)
+        decision = Decision(row.decision)
+        entry = rules.decide_log_entry(request, target, decision)
+        if entry is not None:
+            await _append_entries(tx, target.stored, [*rules.list_preceding_entries(request, target), entry])
+        elif row.status != target.stored.status:
+            raise rules.concurrent_update_error()
+        if isinstance(entry, Skipped):
+            return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
+        is_abort = request.action_type is OperatorActionType.COMPENSATE
+        if is_abort and not await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT):
+            raise rules.concurrent_update_error()  # A queued saga has just got its turn.
+        if request.action_type is OperatorActionType.CLOSE:
+            await _close(tx, request, target, decision, skipped)
+            tx.after_commit(partial(self._runtime.announce_close, saga_id))
+            outcome = "closed-completed" if target.completes(decision) else outcome
+            return _Applied(outcome, rules.expect_after_close(target, decision))
+        return _Applied(outcome)
+
+    async def _apply_to_other(
+        self, tx: Transaction, request: OperatorRequest, target: DistributedTransactionSummary
+    ) -> _Applied:
+        assert self._source is not None
+        if target.status == ENDED:
+            raise ConflictError(f"the transaction has ended: {target.reason}", code="already-ended")
+        await self._source.act(tx, request, target)
+        checked = self._participants if request.action_type is OperatorActionType.CLOSE else ()
+        return _Applied(OUTCOMES[request.action_type], [ExpectedEffect(name, "", is_applied=False) for name in checked])
+
+    async def _fetch_reports(
+        self, request: OperatorRequest, target: SagaTarget | DistributedTransactionSummary
+    ) -> Mapping[str, EffectsReport]:
+        if request.action_type not in {OperatorActionType.SKIP, OperatorActionType.CLOSE}:
+            return {}
+        participants = participants_of(target.saga) if isinstance(target, SagaTarget) else self._participants
+        transaction_id = transaction_id_of(request.transaction_id)
+        trails = await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
+        return {name: EffectsReport.of(name, trail) for name, trail in trails.items()}
+
+    async def _fetch_trails(self, participants: Sequence[str], transaction_id: str, timeout_seconds: float) -> Trails:
+        """Ask the participants concurrently, and return each one's audit trail or error."""
+        request = participant_pb2.GetTrailRequest(transaction_id=transaction_id)
+
+        async def fetch(participant: str) -> AuditTrail | DockyardError:
+            try:
+                if participant == self._context.name:
+                    return await read_trail(self._context, transaction_id)
+                client = self._context.grpc_client(participant)
+                stub = client.stub(participant_pb2_grpc.ParticipantServiceStub)
+                response = await client.read(stub.GetTrail, request, timeout_seconds)
+            except DockyardError as error:
+                return error
+            return trail_from_proto(transaction_id, response.trail)
+
+        async with asyncio.TaskGroup() as group:
+            tasks = {participant: group.create_task(fetch(participant)) for participant in participants}
+        return {participant: task.result() for participant, task in tasks.items()}
+
+    async def _load_target(self, transaction_id: str) -> SagaTarget | DistributedTransactionSummary:
+        """Load the target of an action. Raises `UnavailableError` for a saga whose steps this replica lacks."""
+        found = await self._load(transaction_id)
+        if not isinstance(found, StoredSaga):
+            return found
+        if (saga := self._runtime.find_definition(found.instance)) is None:
+            raise other_steps_error(found.instance.saga, found.instance.version)
+        return SagaTarget.of(saga, found)
+
+    async def _load(self, transaction_id: str) -> StoredSaga | DistributedTransactionSummary:
+        if (stored := await self._runtime.load(transaction_id)) is not None:
+            return stored
+        if self._source is not None and (summary := await self._source.get(transaction_id)) is not None:
+            return summary
+        raise NotFoundError(f"transaction {transaction_id} not found")
+
+    async def _load_readable(self, saga_ids: Sequence[str]) -> list[tuple[StoredSaga, CompiledSaga | None]]:
+        """Load, in the given order, the sagas whose log this replica can read, with their definitions if it has any."""
+        by_id = await self._runtime.log.load(saga_ids)
+        return [
+            (stored, self._runtime.find_definition(stored.instance))
+            for saga_id in saga_ids
+            if (stored := by_id.get(saga_id))
+        ]
+
+    def _summarise(self, stored: StoredSaga) -> DistributedTransactionSummary:
+        saga = self._runtime.find_definition(stored.instance)
+        summary = summarise(stored, saga)
+        if saga is None or stored.status == ENDED:
+            return summary
+        try:
+            saga.check_decodable(stored.instance.input, stored.entries)
+        except InvalidRequestError as error:
+            blocker = summary.waits_for.partition(": ")[0]
+            cause = f"this replica cannot decode its input or a result: {error.message}"
+            return replace(summary, waits_for=f"{blocker}: {cause}")
+        return summary
+
+    async def _get_summary(self, transaction_id: str) -> DistributedTransactionSummary:
+        found = await self._load(transaction_id)
+        return self._with_state_and_age(self._summarise(found) if isinstance(found, StoredSaga) else found)
+
+    def _with_state_and_age(self, summary: DistributedTransactionSummary) -> DistributedTransactionSummary:
+        outcome = "compensated" if summary.failure else "completed"
+        state = summary.state or (outcome if summary.status == ENDED else summary.status)
+        age_seconds = max((self._context.clock.now() - summary.since).total_seconds(), 0.0)
+        return replace(summary, state=state, age_seconds=age_seconds)
+
+    def _draft(self, request: OperatorRequest) -> OperatorAction:
+        return OperatorAction(
+            action_id=self._context.ids.new("act"),
+            transaction_id=request.transaction_id,
+            action_type=request.action_type,
+            step=request.step,
+            operator=request.operator,
+            justification=request.justification,
+            evidence=request.evidence,
+            outcome="",
+            at=self._context.clock.now(),
+            forced=request.force,
+            records="",
+        )
+
+
+async def _append_entries(tx: Transaction, stored: StoredSaga, entries: Sequence[AnyLogEntry]) -> None:
+    now = tx.unit.context.clock.now()
+    records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, len(stored.records) + 1)]
+    try:
+        await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, records)])
+    except LogConflictError:
+        raise rules.concurrent_update_error() from None
+
+
+class _StepTimedOutError(Exception):
+    """An error for a local step of a forced close that has timed out, which has ended the database transaction."""
+
+    def __init__(self, step: str) -> None:
+        super().__init__(step)
+        self.step = step
+
+
+async def _close(
+    tx: Transaction, request: OperatorRequest, target: SagaTarget, decision: Decision, skipped: frozenset[str]
+) -> None:
+    """Run the local steps or compensations that a closed saga still needs. A forced close ignores their failures."""
+    instance, failure = target.stored.instance, rules.get_closing_failure(target, decision)
+    run = target.saga.plan.new_run(instance.saga_id, instance.input, target.state.results, failure)
+    if failure is not None:
+        await decisions.record(tx.connection, {instance.saga_id: Decision.ABORT})
+    for activity in rules.list_closing_activities(target, decision):
+        try:
+            if activity.key not in skipped:
+                await run_in_unit(tx.unit, activity, run)
+        except Exception as error:
+            if tx.connection.is_closed and not isinstance(error, HandlerTimeoutError):
+                raise
+            log.exception(
+                "local step failed while a saga was closed", extra={"saga_id": run.saga_id, "step": activity.key}
+            )
+            if not request.force:
+                message = error.message if isinstance(error, DockyardError) else describe_exception(error)
+                raise ConflictError(
+                    f"the local step {activity.key} failed: {message}; use `force` to close without it",
+                    code="steps-outstanding",
+                    details={"outstanding": activity.key},
+                ) from error
+            if tx.connection.is_closed:
+                raise _StepTimedOutError(activity.key) from error
+
+
+async def _claim_key(connection: Connection, request: OperatorRequest) -> OperatorAction | None:
+    """Lock a request's idempotency key, and return the action that was accepted with it before, if there is one.
+
+    Raises:
+        IdempotencyKeyReusedError: If the key was used with a different request.
+    """
+    key = {"key": callers_key(request.key)}
+    await connection.execute(LOCK_KEY, key)
+    if (row := (await connection.execute(SELECT_ACTION_BY_KEY, key)).one_or_none()) is None:
+        return None
+    *columns, fingerprint = row
+    if fingerprint != _fingerprint(request):
+        raise IdempotencyKeyReusedError("this Idempotency-Key was used with a different request; use a new key")
+    return _to_action(columns)
+
+
+async def _insert_action(
+    connection: Connection, request: OperatorRequest, action: OperatorAction, *, rejected: bool
+) -> None:
+    values = {
+        **asdict(action),
+        "key": callers_key(request.key),
+        "fingerprint": _fingerprint(request),
+        "rejected": rejected,
+    }
+    await connection.execute(INSERT_ACTION, values)
+
+
+def _fingerprint(request: OperatorRequest) -> bytes:
+    """Return a hash of a request's content, which detects the reuse of a key."""
+    target = request.action_type, request.transaction_id
+    content = request.operator, request.justification, request.step, request.evidence, str(request.force)
+    return hashlib.sha256("\0".join((*target, *content)).encode()).digest()
+
+
+def _to_action(columns: list[Any]) -> OperatorAction:
+    action = OperatorAction(*columns)
+    return replace(action, action_type=OperatorActionType(action.action_type))
+
+
+def _log_action(message: str, action: OperatorAction) -> None:
+    fields = ("transaction_id", "action_type", "step", "operator", "justification", "outcome")
+    log.warning(message, extra={name: getattr(action, name) for name in fields})
+
+
+def _id_before(prefix: str) -> str:
+    """Return a text that sorts directly before all transaction ids that start with `prefix`."""
+    return prefix[:-1] + chr(prefix.encode()[-1] - 1) + ID_MAX if prefix else ""

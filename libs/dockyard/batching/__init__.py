@@ -1,0 +1,1 @@
+"""Work that concurrent callers share: batches, cohorts and single flight."""

@@ -1,0 +1,2 @@
+from .command_handler import CommandHandler as CommandHandler
+from .command_handler import CommandResult as CommandResult

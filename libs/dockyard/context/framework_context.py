@@ -1,0 +1,115 @@
+"""What the framework adds to a running service's context: its own connection pools and components."""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import Any, TypeVar
+
+from sqlalchemy import TextClause
+
+from dockyard.clock import Clock
+from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
+from dockyard.cluster.lease_store import LeaseStore
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
+from dockyard.context.safeguards import Safeguards
+from dockyard.context.service_context import Lifecycle, ServiceContext
+from dockyard.db.connection import Rows, Values
+from dockyard.db.database import Database, DatabaseTimeouts
+from dockyard.network.certificates import get_certificate_store
+from dockyard.process.failpoints import failpoint
+from dockyard.settings import ServiceSettings
+
+T = TypeVar("T")
+
+# One connection for notifications and one for lease renewal, in a pool of their own so that load cannot delay them.
+CLUSTER_POOL_SIZE = 2
+SHORT_LOCK_POOL_SIZE, RESERVED_POOL_SIZE = 4, 2
+# For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
+SHORT_LOCK_TIMEOUT_SECONDS = 0.1
+# The admin route that makes a service read its `time_offset` again. It exists only with a development key.
+TIME_OFFSET_PATH = "/v1/time-offset"
+
+
+def commit_failpoints(service: str) -> tuple[str, str]:
+    """Return the names of the failpoints before and after a service's commits."""
+    return f"{service}.commit.before", f"{service}.commit.after"
+
+
+class FrameworkContext(ServiceContext):
+    """A running service as the framework sees it. Its pools connect on first use, and `lifecycle` closes them.
+
+    Attributes:
+        lifecycle: The tasks, the hooks and the resources to close.
+        safeguards: The implementations of the barrier, the inbox and the other safeguards.
+        short_lock_database: A small pool with a short lock timeout, for handlers that must not wait for locks.
+        reserved_database: A small pool without handlers, for the saga log, outside calls and prepared transactions.
+        cluster_database: A small pool for leases and notifications.
+        time_offset: How far `tx.now` is ahead of `clock`, because a test has advanced the time. Otherwise zero.
+        time_hooks: Called after a test has moved the due times.
+    """
+
+    def __init__(
+        self, name: str, settings: ServiceSettings, clock: Clock, lifecycle: Lifecycle, safeguards: Safeguards
+    ) -> None:
+        timeouts = DatabaseTimeouts(
+            settings.database_lock_timeout_seconds,
+            settings.database_statement_timeout_seconds,
+            settings.database_idle_transaction_timeout_seconds,
+            settings.breakpoint_seconds,
+        )
+        open_pool, application = partial(Database.open, settings.database_url, timeouts=timeouts), f"dockyard-{name}"
+        database = open_pool(settings.database_pool_size, application)
+        short_lock = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
+        self.short_lock_database = open_pool(SHORT_LOCK_POOL_SIZE, application, timeouts=short_lock, pool="short_lock")
+        self.reserved_database = open_pool(RESERVED_POOL_SIZE, application, pool="reserved", cache_plans=True)
+        self.cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
+        for pool in (database, self.short_lock_database, self.reserved_database, self.cluster_database):
+            lifecycle.exit_stack.push_async_callback(pool.close)
+        leases = _open_lease_store(name, settings, self.cluster_database, lifecycle.exit_stack)
+        super().__init__(name, settings, clock, database, ClusterMembership(leases, clock), lifecycle, safeguards)
+        self.lifecycle = lifecycle
+        self.safeguards = safeguards
+        self.time_offset = timedelta()
+        self.time_hooks: list[Callable[[], None]] = []
+        self._singletons: dict[object, Any] = {}
+
+    def get(self, factory: Callable[["FrameworkContext"], T]) -> T:
+        """Return this context's single result of `factory(context)`, creating it on first use."""
+        if factory not in self._singletons:
+            self._singletons[factory] = factory(self)
+        instance: T = self._singletons[factory]
+        return instance
+
+
+async def write_own_rows(context: FrameworkContext, statement: TextClause, values: Values) -> Rows:
+    """Commit one statement on the framework's tables, on the reserved pool. Raises as `open_unit` does."""
+    before_commit, after_commit = commit_failpoints(context.name)
+    failpoint(before_commit)
+    rows = await context.reserved_database.execute_write(statement, values)
+    failpoint(after_commit)
+    return rows
+
+
+@asynccontextmanager
+async def open_context(
+    name: str, settings: ServiceSettings, clock: Clock, safeguards: Safeguards
+) -> AsyncIterator[FrameworkContext]:
+    """Create a service's context, and close all its resources on exit."""
+    lifecycle = Lifecycle()
+    async with lifecycle.exit_stack:
+        yield FrameworkContext(name, settings, clock, lifecycle, safeguards)
+
+
+def _open_lease_store(name: str, settings: ServiceSettings, database: Database, stack: AsyncExitStack) -> LeaseStore:
+    # Twice, because a pause can begin when part of the lease has passed.
+    ttl_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
+    certificates = get_certificate_store(settings.tls_directory)  # Also refuses invalid certificates at startup.
+    if not settings.lease_store_url:
+        return PostgresLeaseStore(database, ttl_seconds)
+    verify = certificates.for_http_client() if certificates else None
+    store = EtcdLeaseStore(f"{settings.lease_store_url}/{name}", ttl_seconds, verify)
+    stack.push_async_callback(store.close)
+    return store

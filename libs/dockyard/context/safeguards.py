@@ -1,0 +1,41 @@
+"""The replacement of a safeguard, such as the barrier or a circuit breaker, by an experiment that does without it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from dockyard.clock import Clock
+from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from dockyard.resilience.retry import RetryBudget
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Safeguards:
+    """The implementations of a service's safeguards. No setting replaces one: only the lab's own entry point does.
+
+    Attributes:
+        replacements: Null objects, by the class or function that each replaces.
+    """
+
+    replacements: Mapping[Any, Any] = field(default_factory=dict)
+
+    def get(self, default: T) -> T:
+        """Return a safeguard's class or function, or its replacement."""
+        implementation: T = self.replacements.get(default, default)
+        return implementation
+
+    def call_policy(
+        self, peer: str, clock: Clock, config: BreakerConfig | None = None, calls_max: int = CONCURRENT_CALLS_MAX
+    ) -> CallPolicy:
+        """Create the resilience policy for calls to one dependency, with a new circuit breaker and retry budget.
+
+        `peer` names the dependency, `config` tunes the breaker, and `calls_max` limits the concurrent calls.
+        """
+        breaker, budget = self.get(CircuitBreaker)(peer, config, clock), self.get(RetryBudget)(clock)
+        return CallPolicy(peer, clock, breaker=breaker, budget=budget, calls_max=calls_max)
+
+
+ALL_SAFEGUARDS = Safeguards()

@@ -1,0 +1,197 @@
+"""What an application can use of its running service: settings, clock, database, clients and background tasks."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import httpx
+
+from dockyard.auth.grpc_guards import peer_metadata
+from dockyard.batching.batcher import Batcher
+from dockyard.clock import Clock, IdGenerator
+from dockyard.cluster.membership import ClusterMembership
+from dockyard.context.safeguards import Safeguards
+from dockyard.db.database import Database
+from dockyard.errors import StartupError
+from dockyard.grpc.client import create_channel
+from dockyard.network.certificates import get_certificate_store
+from dockyard.process.background_tasks import BackgroundTask
+from dockyard.process.lag_registry import STALL_THRESHOLD_SECONDS, find_lag
+from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.backpressure import Backpressure
+from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX
+from dockyard.resilience.circuit_breaker import BreakerConfig
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.settings import ServiceSettings
+
+T = TypeVar("T")
+ItemT = TypeVar("ItemT")
+
+
+@dataclass(frozen=True, slots=True)
+class Lifecycle:
+    """The tasks that a service runs until it stops, and what it then calls and closes, in this order."""
+
+    tasks: list[BackgroundTask] = field(default_factory=list)
+    shutdown_hooks: list[Callable[[], None]] = field(default_factory=list)
+    drain_hooks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
+    exit_stack: AsyncExitStack = field(default_factory=AsyncExitStack)
+
+
+class ServiceContext:
+    """The infrastructure of a running service. `Service.resource` functions receive it at startup.
+
+    Attributes:
+        name: The service's name.
+        settings: The service's settings.
+        clock: The source of time.
+        ids: The generator of time-sortable ids.
+        database: The main connection pool.
+        membership: The live replicas. Only a coordinator joins; otherwise every replica regards itself as the leader.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        settings: ServiceSettings,
+        clock: Clock,
+        database: Database,
+        membership: ClusterMembership,
+        lifecycle: Lifecycle,
+        safeguards: Safeguards,
+    ) -> None:
+        self.name: str = name
+        self.settings: ServiceSettings = settings
+        self.clock: Clock = clock
+        self.ids: IdGenerator = IdGenerator(clock)
+        self.database: Database = database
+        self.membership: ClusterMembership = membership
+        self._lifecycle = lifecycle
+        self._safeguards = safeguards
+        self._grpc_clients: dict[str, GrpcServiceClient] = {}
+
+    def add_task(self, task: BackgroundTask) -> None:
+        """Run a coroutine function until shutdown, and restart it with backoff if it stops. Call this at startup."""
+        self._lifecycle.tasks.append(task)
+
+    def on_shutdown(self, hook: Callable[[], None]) -> None:
+        """Call `hook` before the servers stop, to end long-polling requests that would delay the shutdown."""
+        self._lifecycle.shutdown_hooks.append(hook)
+
+    def on_drain(self, hook: Callable[[], Awaitable[None]]) -> None:
+        """Await `hook` after the servers and tasks have stopped, to finish work in flight. Hooks run in order."""
+        self._lifecycle.drain_hooks.append(hook)
+
+    def peer_address(self, peer: str) -> str:
+        """Return a peer's address from the settings. Raises `StartupError` if the peer is not configured."""
+        if peer not in self.settings.peers:
+            raise StartupError(
+                f"the address of {peer} is unknown: add it to the `peers` (for gRPC), `http_peers` or `external_peers`"
+                f" of {self.name} in dockyard.toml, or to DOCKYARD_{self.name.upper()}_PEERS"
+            )
+        return self.settings.peers[peer]
+
+    def grpc_client(self, peer: str) -> GrpcServiceClient:
+        """Return the shared gRPC client of a peer. Raises `StartupError` if the peer has no gRPC address."""
+        if peer not in self._grpc_clients:
+            address = self.peer_address(peer)
+            if _is_http_url(address):
+                raise StartupError(
+                    f"the address of {peer} must be the host:port of its internal gRPC port, not an HTTP URL:"
+                    f" list it in the `peers` of {self.name} in dockyard.toml,"
+                    f" or correct DOCKYARD_{self.name.upper()}_PEERS"
+                )
+            channel = create_channel(
+                address,
+                get_certificate_store(self.settings.tls_directory),
+                breakpoint_seconds=self.settings.breakpoint_seconds,
+            )
+            self._lifecycle.exit_stack.push_async_callback(channel.close)
+            policy = self._safeguards.call_policy(peer, self.clock)
+            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, policy, peer_metadata(self.settings, peer))
+        return self._grpc_clients[peer]
+
+    def http_client(
+        self, peer: str, *, breaker: BreakerConfig | None = None, calls_max: int = CONCURRENT_CALLS_MAX, **options: Any
+    ) -> httpx.AsyncClient:
+        """Create a client like that of `Service.http_client`, whose options can depend on the settings.
+
+        The client is closed when the service stops. Raises `StartupError` if the peer has no HTTP address.
+        """
+        from dockyard.resilience.http_client import ResilientHttpClient  # noqa: PLC0415  (loads aiohttp)
+
+        address = self.peer_address(peer)
+        if not _is_http_url(address):
+            raise StartupError(
+                f"the address of {peer} must start with http:// or https://: check the `http_peers` and"
+                f" `external_peers` of {self.name} in dockyard.toml, or DOCKYARD_{self.name.upper()}_PEERS"
+            )
+        if seconds := self.settings.breakpoint_seconds:
+            options |= {"timeout": seconds, "deadline_seconds": seconds}
+        policy = self._safeguards.call_policy(peer, self.clock, breaker, calls_max)
+        client = ResilientHttpClient(address, policy, **options)
+        self._lifecycle.exit_stack.push_async_callback(client.aclose)
+        return client
+
+    def admission_controller(
+        self,
+        name: str,
+        *,
+        capacity: int,
+        latency_seconds_max: float,
+        lag_seconds_max: Mapping[str, float] | None = None,
+    ) -> AdmissionController:
+        """Create an adaptive concurrency limit for `Service.admission_control`.
+
+        Args:
+            name: The kind of work, for error messages and metrics: ``"trips"``.
+            capacity: The most work that may be in flight or queued.
+            latency_seconds_max: The highest latency target of the limit, and the longest wait in the queue.
+            lag_seconds_max: Adds backpressure: new work is rejected while a backlog, such as ``"outbox"``, lags by more
+                than its limit. The names are those of the metric `dockyard_lag_seconds`. A name that is still unknown
+                after 30 seconds is logged.
+        """
+        backpressure = Backpressure(name, lag_seconds_max, find_lag) if lag_seconds_max else None
+        if backpressure:  # A backlog is known only after its first report.
+            timer = asyncio.get_running_loop().call_later(
+                STALL_THRESHOLD_SECONDS, backpressure.warn_about_unknown_backlogs
+            )
+            self._lifecycle.exit_stack.callback(timer.cancel)
+        return self._safeguards.get(AdmissionController)(
+            name,
+            capacity=capacity,
+            latency_seconds_max=latency_seconds_max,
+            clock=self.clock,
+            backpressure=backpressure,
+        )
+
+    def batched(
+        self,
+        name: str,
+        handler: Callable[[Sequence[ItemT]], Awaitable[Sequence[T | Exception]]],
+        *,
+        batch_size_max: int = 256,
+        key: Callable[[ItemT], Hashable] | None = None,
+    ) -> Callable[[ItemT], Awaitable[T]]:
+        """Turn a function for many items, such as one query, into a function for one. Call this at startup.
+
+        One batch runs at a time, and the items that arrive meanwhile form the next, so an idle service adds no delay.
+        The returned function raises `OverloadedError` if 4,096 items wait. At shutdown, the waiting items still run.
+
+        Args:
+            name: The name in metrics and error messages.
+            handler: Returns a result or an exception for each item, in order. If it raises `UnavailableError` or
+                `InDoubtError`, all items fail. After any other error, it runs again on each half of the batch, so it
+                must not have committed anything.
+            batch_size_max: The most items in a batch.
+            key: Returns an item's key. Items with the same key run in order, in separate batches.
+        """
+        batcher: Batcher[ItemT, T] = Batcher(name, handler, batch_size_max=batch_size_max, key=key)
+        self.on_drain(batcher.drain)
+        return batcher.submit
+
+
+def _is_http_url(address: str) -> bool:
+    return address.lower().startswith(("http://", "https://"))

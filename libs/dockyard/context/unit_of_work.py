@@ -1,0 +1,110 @@
+"""The unit of work: one database transaction with buffered writes, and callbacks that run after its commit."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, TypeVar
+
+from dockyard.context.framework_context import FrameworkContext, commit_failpoints
+from dockyard.db.connection import Connection
+from dockyard.errors import DockyardError
+from dockyard.process.failpoints import failpoint
+from dockyard.telemetry.logs import get_logger
+
+T = TypeVar("T")
+
+# Writes all items that were deferred to it with as few statements as possible. It may defer items to other writers.
+Writer = Callable[["UnitOfWork", list[T]], Awaitable[None]]
+
+log = get_logger(__name__)
+
+
+class UnitOfWork:
+    """A database transaction with buffered writes and callbacks that run after its commit.
+
+    Attributes:
+        context: The running service.
+        connection: The connection of the open transaction.
+        cache: Objects loaded in this transaction, such as aggregates. It is cleared when a savepoint is rolled back.
+        callbacks: The functions to call after the commit.
+        deferred_count: The number of items that have been buffered so far.
+        is_closed: True once nothing more can be written.
+        group_seconds_max: For the transaction of a group of invocations, how long their handlers may take together.
+        is_exclusive: True if the transaction exists for one invocation, and is rolled back if that is refused.
+        refusals: The errors with which functions, by name, refused this work in a transaction that was rolled back.
+    """
+
+    def __init__(self, context: FrameworkContext, connection: Connection) -> None:
+        self.context = context
+        self.connection = connection
+        self.cache: dict[Hashable, Any] = {}
+        self.callbacks: list[Callable[[], object]] = []
+        self.deferred_count = 0
+        self.is_closed = False
+        self.group_seconds_max: float | None = None
+        self.is_exclusive = False
+        self.refusals: Mapping[str, DockyardError] = {}
+        self._deferred: dict[Writer[Any], list[Any]] = {}
+
+    def defer(self, writer: Writer[T], item: T) -> None:
+        """Buffer an item. The next `flush` passes all items of one writer to it together, in order."""
+        if self.is_closed:
+            raise RuntimeError("this transaction has ended: use `tx` only inside its handler or `async with` block")
+        self._deferred.setdefault(writer, []).append(item)
+        self.deferred_count += 1
+
+    def after_commit(self, callback: Callable[[], object]) -> None:
+        """Call `callback` once the transaction has committed. It is dropped if its savepoint is rolled back."""
+        self.callbacks.append(callback)
+
+    async def flush(self) -> None:
+        """Write the buffered items, including those that the writers buffer themselves."""
+        while self._deferred:
+            writer = next(iter(self._deferred))
+            await writer(self, self._deferred.pop(writer))
+
+    def notify_committed(self) -> None:
+        """Run the `after_commit` callbacks. An error is logged, because the transaction has already committed."""
+        callbacks, self.callbacks = self.callbacks, []
+        for callback in callbacks:
+            try:
+                callback()
+            except (Exception, asyncio.CancelledError):  # Raising would make the caller retry work that has committed.
+                log.exception("after-commit callback failed")
+
+    @asynccontextmanager
+    async def savepoint(self) -> AsyncIterator[None]:
+        """Run the block in a savepoint. An exception discards its writes, buffered items and callbacks."""
+        await self.flush()
+        callback_count = len(self.callbacks)
+        try:
+            async with self.connection.savepoint():
+                yield
+                await self.flush()
+        except Exception:
+            self._deferred.clear()
+            self.cache.clear()
+            del self.callbacks[callback_count:]
+            raise
+
+
+@asynccontextmanager
+async def open_unit(context: FrameworkContext, *, wait_for_locks: bool = True) -> AsyncIterator[UnitOfWork]:
+    """Open a unit of work that commits when the block ends, and rolls back if the block raises.
+
+    Raises:
+        UnavailableError: If nothing was committed. Retry.
+        InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
+    """
+    before_commit, after_commit = commit_failpoints(context.name)
+    async with (context.database if wait_for_locks else context.short_lock_database).transaction() as connection:
+        unit = UnitOfWork(context, connection)
+        try:
+            yield unit
+            await unit.flush()
+        finally:
+            unit.is_closed = True
+        failpoint(before_commit)
+    failpoint(after_commit)
+    if not connection.is_prepared:  # Any replica may commit a prepared transaction, or roll it back.
+        unit.notify_committed()

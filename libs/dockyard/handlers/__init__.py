@@ -1,0 +1,1 @@
+"""How an application's handlers are checked and run: each in a transaction, with a timeout."""

@@ -1,0 +1,341 @@
+"""The executor, which gives each invocation a database transaction: its own, or one that a group shares.
+
+    BEGIN;  claim the key;  the handler's statements;  store the result;  COMMIT
+
+A rejection rolls that transaction back. A second one claims the key again, and stores the rejection unless a duplicate
+or a compensation has come first. See ADR 60 and ADR 89.
+"""
+
+import asyncio
+import hashlib
+import math
+import re
+from bisect import insort
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from contextvars import Context
+from dataclasses import dataclass, field
+from operator import itemgetter
+from typing import Generic, TypeVar
+
+from opentelemetry import context as otel_context
+from sqlalchemy.exc import StatementError
+
+from dockyard.batching.batcher import MONOTONIC, Batcher, LingerPolicy, expired_in_queue_error, queue_full_error
+from dockyard.clock import fail_on_stray_cancellation
+from dockyard.context.framework_context import SHORT_LOCK_POOL_SIZE, FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork, open_unit
+from dockyard.errors import (
+    DockyardError,
+    InDoubtError,
+    LockTimeoutError,
+    OverloadedError,
+    UnavailableError,
+    check_timeout,
+)
+from dockyard.handlers.invocations import InvocationRefusedError
+from dockyard.process import progress
+from dockyard.request.metadata import RequestMetadata, current_request
+from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import use_context
+
+ItemT = TypeVar("ItemT")
+OutcomeT = TypeVar("OutcomeT")
+
+# Claims the keys of some invocations, runs their handlers and stores their results, and returns one outcome for each.
+TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]]
+
+GROUP_SIZE_MAX = 128
+QUEUE_SIZE_MAX = 4096
+# How long an invocation may wait for its turn before it fails with a retryable error.
+QUEUE_SECONDS_MAX = 5.0
+# The code of that error, unless the invocation has waited for a locked row.
+QUEUE_TIMEOUT = "queue-timeout"
+# The least time for which an invocation waits for another turn, after its group has failed or it has met a locked row.
+REQUEUE_SECONDS_MIN = 0.1
+
+log = get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerOptions:
+    """The options that all kinds of handler have. `Service.action` documents them."""
+
+    timeout_seconds: float | None = None
+    group_commit: bool = False
+
+    def __post_init__(self) -> None:
+        check_timeout(self.timeout_seconds)
+
+
+class KeyedLocks:
+    """One lock for each key that is in use."""
+
+    def __init__(self) -> None:
+        # The first entry of a key has its lock.
+        self._turns: dict[Hashable, list[tuple[str, asyncio.Event]]] = {}
+
+    @asynccontextmanager
+    async def hold(self, key: Hashable, rank: str = "") -> AsyncIterator[None]:
+        """Hold the lock of a key. Waiters get it in the order of their rank, and then of their arrival."""
+        turns, turn = self._turns.setdefault(key, []), (rank, asyncio.Event())
+        insort(turns, turn, lo=min(len(turns), 1), key=itemgetter(0))
+        try:
+            if turns[0] is not turn:
+                await turn[1].wait()
+            yield
+        finally:
+            turns.remove(turn)
+            if turns:
+                turns[0][1].set()
+            else:
+                del self._turns[key]
+
+
+@dataclass(slots=True, eq=False)
+class _Ticket(Generic[ItemT]):
+    """A submitted invocation. It `is_queued` until it has a connection, and its task may be cancelled until then.
+
+    Attributes:
+        deadline_at: The monotonic time after which it is not begun.
+        request: The caller's request. If its client has disconnected, the invocation is not begun either.
+        timeout: Runs only while it is queued.
+    """
+
+    item: ItemT
+    deadline_at: float
+    request: RequestMetadata
+    timeout: asyncio.Timeout = field(default_factory=lambda: asyncio.timeout(None))
+    task: asyncio.Task[object] = field(init=False)
+    is_queued: bool = True
+    expires_at: float = math.inf
+
+    def queue(self, until: float) -> None:
+        """Wait for a turn until a monotonic time."""
+        self.is_queued, self.expires_at = True, min(until, self.deadline_at)
+        self.timeout.reschedule(asyncio.get_running_loop().time() + self.expires_at - MONOTONIC())
+
+    def begin(self) -> bool:
+        """End the wait, unless it has timed out or the caller has gone. Return whether the invocation has begun."""
+        if self.task.done() or self.task.cancelling() or (self.is_queued and self.request.is_expired(MONOTONIC())):
+            return False
+        self.is_queued = False
+        self.timeout.reschedule(None)
+        return True
+
+
+class _MainPoolShares:
+    """The limits on the connections of the main pool that a service's handlers use. Other work gets the rest."""
+
+    def __init__(self, context: FrameworkContext) -> None:
+        self.first_attempts_max = max(1, context.settings.database_pool_size // 2)
+        self.row_waiters_max = max(1, self.first_attempts_max - 1)
+        self.first_attempts = asyncio.Semaphore(self.first_attempts_max)
+        self.row_waiters = asyncio.Semaphore(self.row_waiters_max)
+
+
+class Executor(Generic[ItemT, OutcomeT]):
+    """The runner of one handler's invocations.
+
+    By default each invocation has a transaction of its own, and invocations run concurrently. All executors of a
+    service share a few connections that may wait for locks. While those are taken, an invocation uses one with a short
+    lock timeout. If it then meets a locked row, it is rolled back and queues for that row in memory, and for a
+    connection that is kept for such invocations. So the waiters for one row cannot take the pool, and neither can one
+    handler.
+
+    Args:
+        context: The running service.
+        name: The handler's name in metrics and errors.
+        body: The work inside a transaction. If it raises, the transaction is rolled back. It may run again.
+        group_commit: If true, the invocations that arrive during one transaction share the next. If anything goes wrong
+            in a group, it is rolled back, and each of its invocations gets its own transaction.
+        linger: Delays a group to collect more invocations.
+        rank: Returns an invocation's sort key; the lowest gets a locked row first.
+    """
+
+    def __init__(
+        self,
+        context: FrameworkContext,
+        name: str,
+        body: TransactionBody[ItemT, OutcomeT],
+        *,
+        group_commit: bool = False,
+        linger: LingerPolicy | None = None,
+        rank: Callable[[ItemT], str] = lambda _: "",
+    ) -> None:
+        self._context = context
+        self._name = name
+        self._body = body
+        self._rank = rank
+        self._keys, self._rows = KeyedLocks(), KeyedLocks()
+        self._shares = context.get(_MainPoolShares)
+        self._first_attempts = asyncio.Semaphore(self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2)
+        self._row_waiters = asyncio.Semaphore(max(1, self._shares.row_waiters_max - 1))
+        self._row_waiter_count = 0
+        self._tasks: set[asyncio.Task[OutcomeT]] = set()
+        self._is_draining = False
+        # An outcome is in a list, which is empty if the group has failed.
+        self._groups: Batcher[_Ticket[ItemT], list[OutcomeT]] | None = None
+        if group_commit:
+            self._groups = Batcher(name, self._run_group, batch_size_max=GROUP_SIZE_MAX, linger=linger)
+        context.on_drain(self._drain)
+
+    async def submit(
+        self, item: ItemT, *, key: Hashable = None, deadline_at: float = math.inf, caller_seconds: float = math.inf
+    ) -> OutcomeT:
+        """Run an invocation, and return its outcome after the commit. Once it has begun, cancelling does not stop it.
+
+        Args:
+            item: Passed to the body.
+            key: Invocations with the same key run in order, in separate transactions. None for no order.
+            deadline_at: The monotonic time after which the invocation is not begun.
+            caller_seconds: How long the caller waits for the response. The invocation must begin within half of that,
+                so that the caller learns in time that it has not.
+
+        Raises:
+            UnavailableError: If nothing was committed, for example after too long a wait for its turn.
+            InDoubtError: If the connection was lost during the commit.
+            Exception: Whatever the body raised. Nothing was committed.
+        """
+        ticket = _Ticket(item, min(deadline_at, current_request().deadline), current_request())
+        self._admit(ticket)
+        work = self._execute(ticket, ticket if key is None else key, caller_seconds, otel_context.get_current())
+        # Only the handler gets the caller's variables. The commit must not depend on them, for example on a deadline.
+        ticket.task = task = asyncio.get_running_loop().create_task(work, context=Context())
+        self._tasks.add(task)
+        task.add_done_callback(self._forget)
+        try:
+            return await asyncio.shield(task)
+        finally:
+            if ticket.is_queued:
+                task.cancel()
+
+    def recheck_linger(self) -> None:
+        """Make a group that is waiting for more invocations evaluate `linger` again."""
+        if self._groups is not None:
+            self._groups.recheck_linger()
+
+    def _admit(self, ticket: _Ticket[ItemT]) -> None:
+        if self._is_draining:
+            raise UnavailableError(f"{self._name} is shutting down")
+        if ticket.deadline_at <= MONOTONIC():
+            raise expired_in_queue_error()
+        if len(self._tasks) >= QUEUE_SIZE_MAX:
+            raise queue_full_error(self._name, QUEUE_SIZE_MAX)
+
+    def _forget(self, task: "asyncio.Task[OutcomeT]") -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()  # If the caller has gone, asyncio would log the error.
+
+    async def _drain(self) -> None:
+        self._is_draining = True
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def _execute(
+        self, ticket: _Ticket[ItemT], key: Hashable, caller_seconds: float, trace: otel_context.Context
+    ) -> OutcomeT:
+        now, wait_seconds = MONOTONIC(), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
+        locked_row = None
+        try:
+            with use_context(trace):
+                async with ticket.timeout:
+                    ticket.queue(now + min(wait_seconds, caller_seconds / 2))
+                    async with self._keys.hold(key):
+                        if self._groups is not None and (outcome := await self._groups.submit(ticket)):
+                            return outcome[0]
+                        try:
+                            return await self._run_first_attempt(ticket)
+                        except _RowLockedError as error:
+                            locked_row = error.row or ticket
+                        ticket.queue(max(now + wait_seconds, MONOTONIC() + REQUEUE_SECONDS_MIN))
+                        return await self._run_row_waiter(ticket, locked_row)
+        except TimeoutError:
+            if not ticket.timeout.expired():
+                raise
+        if locked_row is None and ticket.expires_at == ticket.deadline_at:
+            raise expired_in_queue_error()
+        problem, code = ("is busy", QUEUE_TIMEOUT) if locked_row is None else ("waits for a locked row", "")
+        raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
+
+    async def _run_first_attempt(self, ticket: _Ticket[ItemT]) -> OutcomeT:
+        async with self._first_attempts:
+            if not self._shares.first_attempts.locked() and not self._row_waiter_count:
+                async with self._shares.first_attempts:
+                    return await self._run(ticket, wait_for_locks=True)
+            try:
+                return await self._run(ticket, wait_for_locks=False)
+            except LockTimeoutError as error:
+                raise _RowLockedError(_name_locked_row(error)) from error
+
+    async def _run_row_waiter(self, ticket: _Ticket[ItemT], row: Hashable) -> OutcomeT:
+        async with self._rows.hold(row, self._rank(ticket.item)), self._row_waiters:
+            self._row_waiter_count += 1
+            try:
+                async with self._shares.row_waiters:
+                    return await self._run(ticket, wait_for_locks=True)
+            finally:
+                self._row_waiter_count -= 1
+
+    async def _run(self, ticket: _Ticket[ItemT], *, wait_for_locks: bool) -> OutcomeT:
+        """Run an invocation in a transaction of its own, and after a refusal run the body again to store that."""
+
+        async def transact(refusals: Mapping[str, DockyardError]) -> OutcomeT:
+            async with open_unit(self._context, wait_for_locks=wait_for_locks) as unit:
+                if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
+                    raise asyncio.CancelledError if ticket.task.cancelling() else expired_in_queue_error()
+                unit.is_exclusive, unit.refusals = not refusals, refusals
+                (outcome,) = await self._body(unit, [ticket.item])
+            return outcome
+
+        with progress.expect(f"handler {self._name}"), fail_on_stray_cancellation():
+            try:
+                return await transact({})
+            except InvocationRefusedError as refused:
+                refusals = {refused.name: refused.error}
+            return await transact(refusals)
+
+    async def _run_group(self, tickets: Sequence[_Ticket[ItemT]]) -> list[list[OutcomeT]]:
+        """Run invocations in one transaction. If it certainly did not commit, queue them again."""
+        settings, outcomes, begun = self._context.settings, None, []
+        try:
+            async with open_unit(self._context, wait_for_locks=False) as unit:
+                unit.group_seconds_max = settings.group_commit_timeout_seconds + settings.breakpoint_seconds
+                begun = [ticket for ticket in tickets if ticket.begin()]
+                outcomes = await self._body(unit, [ticket.item for ticket in begun]) if begun else ()
+        except Exception as error:
+            if outcomes is not None and isinstance(error, InDoubtError):
+                raise
+            # The invocation that caused the error fails again in its own transaction.
+            metrics.GROUPS_FAILED.labels(self._name).inc()
+            extra = {"handler": self._name, "invocations": len(tickets), "error": type(error).__name__}
+            log.info("group commit failed; running each invocation alone", extra=extra)
+            for ticket in begun:
+                ticket.queue(max(ticket.expires_at, MONOTONIC() + REQUEUE_SECONDS_MIN))
+            return [[] for _ in tickets]
+        by_ticket = {ticket: [outcome] for ticket, outcome in zip(begun, outcomes, strict=True)}
+        return [by_ticket.get(ticket, []) for ticket in tickets]
+
+
+class _RowLockedError(Exception):
+    """An error for an invocation that has met a locked row on a connection that may not wait for it."""
+
+    def __init__(self, row: str) -> None:
+        self.row = row
+
+
+def _name_locked_row(error: LockTimeoutError) -> str:
+    """Name the row of a lock error after the failed statement's condition, or return an empty string.
+
+    Of the invocations that failed on the same condition with the same values, only one at a time waits in the database.
+    """
+    cause = error.__cause__
+    if not isinstance(cause, StatementError):
+        return ""
+    condition, values = (cause.statement or "").rpartition("WHERE")[2], cause.params
+    if isinstance(values, tuple):
+        values = tuple(values[int(number) - 1 : int(number)] for number in re.findall(r"\$(\d+)", condition))
+    digest = hashlib.sha256(repr((condition, values)).encode()).hexdigest()
+    return f"row {digest[:12]}"

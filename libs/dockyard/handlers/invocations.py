@@ -1,0 +1,135 @@
+"""Invoking the handlers of one transaction, so that an invocation that is refused leaves no writes. See ADR 60."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
+from contextvars import copy_context
+from functools import partial
+from typing import Any, TypeVar
+
+from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.handlers.watchdog import Invocation, Watchdog
+
+R = TypeVar("R")
+
+# Loads the rows for the invocations in a slice into the session, and returns them: a session has only weak references.
+RowLoader = Callable[[slice], Awaitable[object]]
+
+
+class GroupFailedError(Exception):
+    """An error for an invocation that was refused after it had written, which its group cannot undo alone."""
+
+
+class InvocationRefusedError(Exception):
+    """An error that rolls back the transaction of an invocation of the function `name`, which has raised `error`."""
+
+    def __init__(self, name: str, error: DockyardError) -> None:
+        self.name = name
+        self.error = error
+
+
+async def invoke_handlers(
+    unit: UnitOfWork, invocations: Sequence[Invocation[R]], prefetch: RowLoader | None = None
+) -> list[R | DockyardError]:
+    """Invoke the handlers in order, and return each result or refusal, such as a `RejectedError` or a `NotFoundError`.
+
+    The invocations of a group share a session and its flushes. A single invocation runs in a savepoint, which a refusal
+    rolls back, unless the whole transaction can be rolled back instead.
+
+    Raises:
+        InvocationRefusedError: In an exclusive unit. The caller must roll back, and may repeat it with `refusals`.
+        Exception: Any other error of a handler, or `GroupFailedError`. The caller must roll back the transaction.
+    """
+    if not invocations:
+        return []
+    watchdog = Watchdog(unit.context.settings, unit.connection)
+    group = _InvocationSequence(unit, watchdog, invocations, prefetch)
+    if len(invocations) > 1 or unit.group_seconds_max is not None:
+        return await watchdog.run(group.invoke_all(), unit.group_seconds_max)
+    if (name := invocations[0].name) in unit.refusals:
+        return [unit.refusals[name]]
+    await unit.flush()  # An error in earlier writes is not this invocation's refusal.
+    try:
+        async with nullcontext() if unit.is_exclusive else unit.savepoint():
+            return [await watchdog.run(group.invoke_only())]
+    except DockyardError as error:
+        if not _is_refusal(error):
+            raise
+        if unit.is_exclusive:
+            raise InvocationRefusedError(name, error) from error
+        return [error]
+
+
+def _is_refusal(error: DockyardError) -> bool:
+    return not isinstance(error, UnavailableError | InDoubtError)
+
+
+class _InvocationSequence:
+    """The invocations of one transaction, with the rows that were loaded for them."""
+
+    def __init__(
+        self, unit: UnitOfWork, watchdog: Watchdog, invocations: Sequence[Invocation[Any]], prefetch: RowLoader | None
+    ) -> None:
+        self._unit = unit
+        self._watchdog = watchdog
+        self._invocations = invocations
+        self._prefetch = prefetch
+        self._rows: object = None
+
+    async def invoke_only(self) -> Any:
+        """Invoke the only handler, and write what it has buffered."""
+        await self._load(slice(None))
+        result = await self._watchdog.invoke(self._invocations[0])
+        await self._flush()
+        await self._unit.connection.end_session()
+        return result
+
+    async def invoke_all(self) -> list[Any]:
+        """Invoke the handlers of a group, each of which sees the database as the earlier ones have left it."""
+        connection, outcomes = self._unit.connection, []
+        await connection.end_session()
+        await self._load(slice(None))
+        has_prefetched_rows = True
+        for index, invocation in enumerate(self._invocations):
+            if not has_prefetched_rows:
+                await self._load(slice(index, index + 1))
+            outcome, needs_reload = await self._invoke_shared(invocation)
+            outcomes.append(outcome)
+            if needs_reload:
+                await connection.end_session()
+                has_prefetched_rows = False
+        await connection.end_session()
+        await self._flush()
+        return outcomes
+
+    async def _invoke_shared(self, invocation: Invocation[Any]) -> tuple[Any, bool]:
+        """Invoke one handler of a group. Return its outcome, and whether the next one needs a new session."""
+        unit, connection = self._unit, self._unit.connection
+        session = connection.handler_session
+        session.begin_invocation()
+        statements, deferred, callbacks = connection.raw_statement_count, unit.deferred_count, len(unit.callbacks)
+        try:
+            result = await self._watchdog.invoke(invocation)
+        except DockyardError as error:
+            if not _is_refusal(error):
+                raise
+            session.end_invocation()
+            if session.has_changes or (connection.raw_statement_count, unit.deferred_count) != (statements, deferred):
+                raise GroupFailedError(f"{invocation.name} raised {error.code} after it had written") from error
+            del unit.callbacks[callbacks:]
+            return error, session.needs_reload
+        session.end_invocation()
+        return result, session.needs_reload or connection.raw_statement_count != statements
+
+    async def _load(self, part: slice) -> None:
+        if self._prefetch is not None:
+            first, *others = self._invocations[part]
+            variables = copy_context() if others else first.variables
+            load = partial(self._prefetch, part)
+            name = f"the prefetch function of {first.name}"
+            self._rows = await self._watchdog.invoke(Invocation(name, load, first.timeout_seconds, variables))
+
+    async def _flush(self) -> None:
+        """Write the buffered items. This is supervised too, because `tx.defer` takes an application's function."""
+        first = self._invocations[0]
+        await self._watchdog.invoke(Invocation(f"the writes of {first.name}", self._unit.flush, first.timeout_seconds))

@@ -1,0 +1,185 @@
+"""The one place that calls an application's function: with a timeout, and with context variables of its own."""
+
+import asyncio
+import math
+import traceback
+import types
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
+from contextlib import nullcontext
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from dockyard.db.connection import Connection
+from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, sqlstate
+from dockyard.errors import HandlerTimeoutError, PendingError
+from dockyard.process.progress import report_progress
+from dockyard.settings import ServiceSettings
+from dockyard.telemetry.logs import get_logger
+
+R = TypeVar("R")
+
+# How long a cancelled handler may take to clean up, which includes cancelling its statement at the server.
+CLEAN_UP_SECONDS = 0.25
+
+log = get_logger(__name__)
+
+
+class HandlerAbortedError(Exception):
+    """An error for a handler that ended with `CancelledError`, `SystemExit` or a similar exception of its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation(Generic[R]):
+    """One execution of an application's function.
+
+    Attributes:
+        name: The function's name, for logs and errors.
+        function: Calls it with its arguments.
+        timeout_seconds: None selects the setting `handler_timeout_seconds`.
+        variables: The caller's context variables. The function gets a copy.
+    """
+
+    name: str
+    function: Callable[[], Awaitable[R]]
+    timeout_seconds: float | None = None
+    variables: Context = field(default_factory=copy_context)
+
+
+class Watchdog:
+    """A supervisor of one task that calls handlers in turn. It abandons the task if a handler misses its timeout.
+
+    Args:
+        settings: Provide the default timeout.
+        connection: The connection of the handlers' transaction. It is kept alive while they run, and closed after a
+            timeout, so that not even a handler that ignores its cancellation can write.
+    """
+
+    def __init__(self, settings: ServiceSettings, connection: Connection | None) -> None:
+        self._settings = settings
+        self._connection = connection
+        self._loop = asyncio.get_running_loop()
+        self._timed_out: asyncio.Future[HandlerTimeoutError] = self._loop.create_future()
+        self._name = "a handler"
+
+    async def run(self, work: Coroutine[Any, Any, R], seconds_max: float | None = None) -> R:
+        """Run `work`, which uses `invoke`, in a new task, and return its result.
+
+        Raises:
+            HandlerTimeoutError: If a handler misses its timeout, or all of them together take `seconds_max`.
+            HandlerAbortedError: If a handler raises something that is not an `Exception`.
+        """
+        task = self._loop.create_task(work)
+        timer = self._loop.call_later(seconds_max, self._time_out, seconds_max) if seconds_max else None
+        try:
+            await self._wait(task)
+        finally:
+            self._timed_out.cancel()
+            if timer is not None:
+                timer.cancel()
+            if not task.done():
+                await self._abandon(task)
+        if not self._timed_out.cancelled():
+            raise self._timed_out.result()
+        try:
+            return task.result()
+        except BaseException as error:
+            if isinstance(error, Exception):
+                raise
+            raise HandlerAbortedError(f"{self._name} raised {type(error).__name__}") from error
+
+    async def invoke(self, invocation: Invocation[R]) -> R:
+        """Invoke one handler. Only the `work` that was passed to `run` may use this."""
+        self._name, coroutine = invocation.name, _invoke(invocation, self._connection)
+        seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
+        seconds += self._settings.breakpoint_seconds
+        timer = self._loop.call_later(seconds, self._time_out, seconds, coroutine) if seconds < math.inf else None
+        report_progress(seconds)
+        try:
+            result: R = await _run_with_variables(coroutine, invocation.variables.copy())
+        except PendingError as error:
+            if self._connection is None:
+                raise
+            # The transaction is rolled back, so nothing would ever complete the work or fix its deadline.
+            remedy = "only the function of a `service.external_action` can; a saga can also wait for a signal"
+            raise TypeError(f"{invocation.name} must not raise PendingError: {remedy}") from error
+        finally:
+            if timer is not None:
+                timer.cancel()
+        if self._timed_out.done():  # The handler has ignored its cancellation.
+            raise asyncio.CancelledError
+        return result
+
+    async def _wait(self, task: "asyncio.Task[Any]") -> None:
+        connection = self._connection
+        interval_seconds = None if connection is None else connection.keep_alive_seconds
+        endings: list[asyncio.Future[Any]] = [task, self._timed_out]
+        while not any(ending.done() for ending in endings):
+            await asyncio.wait(endings, timeout=interval_seconds, return_when=asyncio.FIRST_COMPLETED)
+            if connection is not None and not self._timed_out.done():
+                await connection.keep_alive()
+
+    def _time_out(self, seconds: float, coroutine: object = None) -> None:
+        if self._timed_out.done():
+            return
+        if coroutine is not None:
+            stack = "".join(traceback.StackSummary.extract(_walk_frames(coroutine)).format())
+            extra = {"handler": self._name, "timeout_seconds": seconds, "waiting_at": stack}
+            log.error("handler timed out", extra=extra)
+        self._timed_out.set_result(HandlerTimeoutError(f"{self._name} did not finish within {seconds:g} s"))
+
+    async def _abandon(self, task: "asyncio.Task[Any]") -> None:
+        # Its error is expected, so asyncio need not report it.
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        if self._connection is None:
+            task.cancel()
+            await asyncio.wait([task], timeout=CLEAN_UP_SECONDS)
+        else:
+            await self._connection.interrupt(task, CLEAN_UP_SECONDS)
+
+
+async def run_handler(settings: ServiceSettings, connection: Connection | None, invocation: Invocation[R]) -> R:
+    """Invoke one handler in a task of its own, and return its result. See `Watchdog` for the arguments and errors."""
+    watchdog = Watchdog(settings, connection)
+    return await watchdog.run(watchdog.invoke(invocation))
+
+
+async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R:
+    try:
+        with nullcontext() if connection is None else connection.guard.inside():
+            return await invocation.function()
+    except SystemExit as error:  # It would stop the event loop.
+        raise HandlerAbortedError(f"{invocation.name} raised SystemExit") from error
+    except DATABASE_ERRORS as error:
+        if sqlstate(error) != STATEMENT_TIMEOUT:
+            raise
+        log.exception("handler timed out in a statement", extra={"handler": invocation.name})
+        raise HandlerTimeoutError(f"a statement of {invocation.name} did not finish in time") from error
+
+
+@types.coroutine
+def _run_with_variables(coroutine: Coroutine[Any, Any, R], variables: Context) -> Generator[Any, Any, R]:
+    """Await a coroutine with other context variables, as a new task would, but without yielding to the event loop.
+
+    A task for each invocation would make a group wait for two turns of the loop per invocation, while it holds its
+    locks.
+    """
+    resume: Callable[[Any], Any] = coroutine.send
+    value = None
+    while True:
+        try:
+            awaited = variables.run(resume, value)
+        except StopIteration as stop:
+            result: R = stop.value
+            return result
+        try:
+            resume, value = coroutine.send, (yield awaited)
+        except BaseException as error:  # noqa: BLE001  # It is raised inside the coroutine.
+            resume, value = coroutine.throw, error
+
+
+def _walk_frames(coroutine: object) -> Iterator[tuple[types.FrameType, int]]:
+    """Yield the frames and line numbers at which a coroutine and those that it awaits are suspended."""
+    while isinstance(coroutine, types.CoroutineType) and coroutine.cr_frame is not None:
+        yield coroutine.cr_frame, coroutine.cr_frame.f_lineno
+        coroutine = coroutine.cr_await

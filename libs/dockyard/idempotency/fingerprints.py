@@ -1,0 +1,181 @@
+"""Fingerprints, which tell the retry of a request from another request with the same idempotency key.
+
+A fingerprint has a digest of what the request means, which ignores the order of fields, keys and sets, and the fields
+that have their default. For a key from an `Idempotency-Key` header it also has a digest of the HTTP request, which is
+the same in every release. Requests are the same if either digest is. See ADR 61.
+"""
+
+import dataclasses
+import hashlib
+from collections.abc import Callable, Mapping, Set
+from datetime import UTC, datetime
+from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
+from enum import Enum
+from functools import cache, partial
+from typing import Any, NamedTuple
+
+import msgspec
+import pydantic
+from google.protobuf.message import Message
+from pydantic.fields import FieldInfo
+
+from dockyard.payload_types import (
+    SECRET_TYPES,
+    annotations_of,
+    field_values,
+    is_model,
+    is_pydantic,
+    models_in,
+    pydantic_fields,
+)
+from dockyard.request.caller import ClientKey
+
+DIGEST_BYTES = 32
+EXACT = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
+NO_DEFAULT = (msgspec.NODEFAULT, dataclasses.MISSING)
+ANY_VALUE: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(Any)
+
+
+class Fingerprint(msgspec.Struct, frozen=True):
+    """The digests of one request.
+
+    Attributes:
+        stored: One or more SHA-256 digests, joined. This is written to the idempotency record.
+    """
+
+    stored: bytes = b""
+
+    def matches(self, stored: bytes) -> bool:
+        """Return whether the fingerprint in an idempotency record is that of this request."""
+        shares_digest = not set(_split(stored)).isdisjoint(_split(self.stored))
+        return shares_digest or stored == self.stored
+
+    def prefixed(self, prefix: bytes) -> "Fingerprint":
+        """Return the fingerprint of this request together with further content that must be equal."""
+        return Fingerprint(b"".join(hashlib.sha256(prefix + digest).digest() for digest in _split(self.stored)))
+
+
+def fingerprint_of(request: object, prefix: bytes = b"", declared: object = None) -> Fingerprint:
+    """Return the fingerprint of a request.
+
+    Args:
+        request: A payload, bytes, or built-in containers of them.
+        prefix: Further content that must be equal, such as the name of the action.
+        declared: The declared type of the request. If the request has any other class, its name counts too.
+
+    Raises:
+        TypeError: If a value has a type that cannot be written as JSON.
+    """
+    return Fingerprint(hashlib.sha256(b"meaning\0" + prefix + ascii(_meaning(request, declared)).encode()).digest())
+
+
+def with_http_digest(fingerprint: Fingerprint, key: str | None, operation: str) -> Fingerprint:
+    """Add the digest of the HTTP request that carried `key`, if one did.
+
+    A route that passes one key with two different requests for the same operation has reused it, so the second request
+    does not get the digest.
+    """
+    if not isinstance(key, ClientKey) or key.first_uses.setdefault(operation, fingerprint.stored) != fingerprint.stored:
+        return fingerprint
+    return Fingerprint(fingerprint.stored + key.http_digest)
+
+
+def _split(digests: bytes) -> list[bytes]:
+    return [digests[start : start + DIGEST_BYTES] for start in range(0, len(digests), DIGEST_BYTES)]
+
+
+def _meaning(value: Any, declared: object = None) -> Any:
+    """Convert a value to built-in types whose `ascii` is the same for equal values. Stored digests depend on this.
+
+    `declared` is the only model that the value may be or contain. Others are members of a union, and keep their names.
+    """
+    if value is None or type(value) in {str, int, bool, bytes}:
+        return value
+    if isinstance(value, Message) or is_model(type(value)):
+        content = value.SerializeToString(deterministic=True) if isinstance(value, Message) else _model_meaning(value)
+        return content if type(value) is declared else [type(value).__name__, content]
+    if isinstance(value, Mapping):
+        return dict(sorted({ascii(_meaning(key)): _meaning(item, declared) for key, item in value.items()}.items()))
+    if isinstance(value, Set | list | tuple):
+        items = [_meaning(item, declared) for item in value]
+        return sorted(items, key=ascii) if isinstance(value, Set) else items
+    return _scalar_meaning(value)
+
+
+def _scalar_meaning(value: Any) -> Any:
+    if isinstance(value, Enum):
+        return _meaning(value.value)
+    if isinstance(value, SECRET_TYPES):
+        return _meaning(value.get_secret_value())
+    if isinstance(value, float):
+        return int(value) if value.is_integer() else float(value)
+    if isinstance(value, Decimal):
+        return str(value.normalize(EXACT))
+    if isinstance(value, datetime) and value.tzinfo is not None:
+        return (value - datetime.fromtimestamp(0, UTC)) // datetime.resolution
+    try:
+        return ANY_VALUE.dump_python(value, mode="json")
+    except ValueError:
+        raise TypeError(f"a request with a {type(value).__name__} needs the argument `fingerprint`") from None
+
+
+class _Field(NamedTuple):
+    """A field's name on the wire, the only model that it may hold, and the function that returns its default."""
+
+    key: str
+    model: type | None = None
+    get_default: Callable[[], Any] | None = None
+
+
+def _model_meaning(model: Any) -> dict[str, Any]:
+    cls: type = type(model)
+    fields, meaning = _fields_of(cls), {}
+    for name, value in field_values(model).items():
+        field = fields.get(name) or _Field(name)
+        if not _has_default(model, name, value, field):
+            meaning[field.key] = _meaning(value, field.model)
+    return dict(sorted(meaning.items()))
+
+
+def _has_default(model: Any, name: str, value: Any, field: _Field) -> bool:
+    if field.get_default is None:
+        return False
+    default = field.get_default()
+    # A default such as `uuid4` differs each time. An unset container may have been filled since.
+    is_unset = isinstance(model, pydantic.BaseModel) and name not in model.model_fields_set
+    is_generated = is_unset and not (isinstance(value, Mapping | Set | list) or is_model(type(value)))
+    if value is default or is_generated:
+        return True
+    if is_model(type(value)) and type(value) is type(default):
+        return _model_meaning(value) == _model_meaning(default)
+    return bool(value == default)
+
+
+@cache
+def _fields_of(cls: type[Any]) -> Mapping[str, _Field]:
+    models = {name: models_in(annotation) for name, annotation in annotations_of(cls).items()}
+    only = {name: found[0] for name, found in models.items() if len(found) == 1}
+    if is_pydantic(cls):
+        return {
+            name: _Field(field.serialization_alias or name, only.get(name), _pydantic_default(field))
+            for name, field in pydantic_fields(cls).items()
+        }
+    fields = msgspec.structs.fields(cls) if issubclass(cls, msgspec.Struct) else dataclasses.fields(cls)
+    return {
+        field.name: _Field(getattr(field, "encode_name", field.name), only.get(field.name), _plain_default(field))
+        for field in fields
+    }
+
+
+def _pydantic_default(field: FieldInfo) -> Callable[[], Any] | None:
+    has_default = not (field.is_required() or field.default_factory_takes_validated_data)
+    return partial(field.get_default, call_default_factory=True) if has_default else None
+
+
+def _plain_default(field: Any) -> Callable[[], Any] | None:
+    """Return the function for the default of a dataclass's or struct's field."""
+    if isinstance(field.default, FieldInfo):
+        return _pydantic_default(field.default)
+    if field.default_factory not in NO_DEFAULT:
+        return partial(field.default_factory)
+    return None if field.default in NO_DEFAULT else lambda: field.default

@@ -1,0 +1,246 @@
+"""Running a handler at most once per key: claim the key, call the handler, and store or replay its result."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Protocol, TypeVar
+
+import msgspec
+
+from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.errors import (
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InDoubtError,
+    InvalidRequestError,
+    RejectedError,
+    TransactionExpiredError,
+    UnknownContractError,
+    get_retry_after,
+)
+from dockyard.handlers.invocations import invoke_handlers
+from dockyard.handlers.watchdog import Invocation
+from dockyard.idempotency.barrier import (
+    AlreadyCompensatedVerdict,
+    BarrierClaimRequest,
+    BarrierKey,
+    BarrierVerdict,
+    DuplicateVerdict,
+    EmptyCompensationVerdict,
+    ExpiredTransactionVerdict,
+    FirstAttemptVerdict,
+    IdempotencyBarrier,
+    InProgressVerdict,
+    KeyReusedVerdict,
+)
+from dockyard.idempotency.postgres_barrier import PostgresBarrier
+from dockyard.payloads import Codec, check_size, to_safe_text
+from dockyard.request.metadata import FailedAttempt
+
+T = TypeVar("T")
+
+
+class PendingAnswer(msgspec.Struct, frozen=True):
+    """The time and the message with which an outside system first answered that it decides later."""
+
+    at: datetime
+    message: str
+
+
+class StoredResult(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A command's success or rejection, as it is stored in its idempotency record and replayed to duplicates.
+
+    Attributes:
+        payload: The encoded result of a success. None if there was nothing to compensate or confirm.
+        code: The error code of a rejection, or empty for a success.
+        message: The message of a rejection.
+        details: The details of a rejection.
+        result: Instead of `payload`, the result of a saga's local step, as built-in types.
+        finished_at: When a call to an outside system got this result. Other commands finish when they claim their key.
+        failed_attempts: The attempts that this call retried before it got the result.
+        pending: Set if this call was pending before it got the result.
+    """
+
+    payload: bytes | None = None
+    code: str = ""
+    message: str = ""
+    details: dict[str, str] = {}
+    result: Any = None
+    finished_at: datetime | None = None
+    failed_attempts: tuple[FailedAttempt, ...] = ()
+    pending: PendingAnswer | None = None
+
+    @classmethod
+    def decode(cls, data: bytes) -> "StoredResult":
+        """Parse the `result` column of an idempotency record."""
+        return msgspec.json.decode(data, type=cls)
+
+    def encode(self) -> bytes:
+        """Return the value for the `result` column of an idempotency record."""
+        return msgspec.json.encode(self)
+
+
+# A result to store and replay, or an error after which the command may run again.
+Outcome = StoredResult | Exception
+
+NO_EFFECT = StoredResult()
+# The result of a try whose call to an outside system had no response when its hold was cancelled.
+CANCELLED_IN_DOUBT = StoredResult(code="already-compensated", message="the action was cancelled before it finished")
+
+
+class Keyed(Protocol):
+    """A request that may have an idempotency key."""
+
+    @property
+    def claim_request(self) -> BarrierClaimRequest | None:
+        """The key and the hash of the request. Without it, the handler always runs."""
+
+
+KeyedT = TypeVar("KeyedT", bound=Keyed)
+
+
+@dataclass(frozen=True, slots=True)
+class NewInvocation:
+    """The decision to call a request's handler. Unless `is_rejection_final`, a retry may follow a rejection."""
+
+    invocation: Invocation[StoredResult]
+    is_rejection_final: bool = True
+
+
+# Decides from the barrier's verdicts what each request needs: an invocation, or only a response.
+Planner = Callable[[Mapping[KeyedT, BarrierVerdict]], Awaitable[Mapping[KeyedT, NewInvocation | Outcome]]]
+
+
+async def run_once(
+    unit: UnitOfWork,
+    requests: Sequence[KeyedT],
+    plan: Planner[KeyedT],
+    prefetch: Callable[[Sequence[KeyedT]], Awaitable[object]] | None = None,
+) -> dict[KeyedT, Outcome]:
+    """Claim the requests' keys, call the handlers that `plan` selects, and store their results and rejections.
+
+    Returns:
+        Each request's outcome, in order. If that is an exception, the request has had no effect and its key is free.
+
+    Raises:
+        Exception: If a handler fails. See `invoke_handlers`.
+    """
+    barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
+    claims = {request: request.claim_request for request in requests if request.claim_request is not None}
+    verdicts = dict(zip(claims, await barrier.claim(list(claims.values())), strict=True))
+    plans = await plan({request: verdicts.get(request, FirstAttemptVerdict()) for request in requests})
+    outcomes = {request: item for request, item in plans.items() if not isinstance(item, NewInvocation)}
+    new = {request: item for request, item in plans.items() if isinstance(item, NewInvocation)}
+
+    async def load(part: slice) -> object:
+        return prefetch and await prefetch(list(new)[part])
+
+    values = await invoke_handlers(unit, [item.invocation for item in new.values()], prefetch and load)
+    for (request, item), value in zip(new.items(), values, strict=True):
+        outcomes[request] = to_stored(value) if isinstance(value, RejectedError) and item.is_rejection_final else value
+    await record_outcomes(
+        barrier, [(claim.key, verdicts[request], outcomes[request]) for request, claim in claims.items()]
+    )
+    return {request: outcomes[request] for request in requests}
+
+
+def encode_result(name: str, result: T, codec: Codec[T]) -> StoredResult:
+    """Encode what the handler `name` has returned. Raises `TypeError` if a retry could not be given that result."""
+    if not isinstance(result, codec.type):
+        raise TypeError(f"{name} must return {codec.name}, but returned {type(result).__name__}")
+    try:
+        return StoredResult(check_size(codec.encode(result), "it"))
+    except (TypeError, InvalidRequestError) as error:
+        raise TypeError(f"the result of {name} cannot be stored: {error}") from None
+
+
+def to_stored(rejection: DockyardError) -> StoredResult:
+    """Convert a rejection to its stored form."""
+    details = {to_safe_text(key): to_safe_text(value) for key, value in rejection.details.items()}
+    return StoredResult(None, to_safe_text(rejection.code), to_safe_text(rejection.message), details)
+
+
+def to_rejection(stored: StoredResult) -> RejectedError:
+    """Convert a stored rejection to the error that the caller gets."""
+    return RejectedError(stored.message, code=stored.code, details=stored.details, is_stored=True)
+
+
+def from_outcome(outcome: Outcome, codec: Codec[Any]) -> Any:
+    """Convert an outcome to the typed result or the exception that the caller gets."""
+    if isinstance(outcome, Exception):
+        return outcome
+    if outcome.code:
+        return to_rejection(outcome)
+    return None if outcome.payload is None else codec.receive(outcome.payload)
+
+
+def to_result(outcome: Outcome, codec: Codec[T]) -> T | None:
+    """Return the typed result of a committed outcome, or raise its rejection or error.
+
+    Raises:
+        InDoubtError: If the result cannot be decoded. The command has taken effect, so it must not look rejected.
+    """
+    try:
+        value: T | Exception | None = from_outcome(outcome, codec)
+    except (InvalidRequestError, UnknownContractError) as error:
+        raise unreadable_result_error(error) from error
+    if isinstance(value, Exception):
+        raise value
+    return value
+
+
+def unreadable_result_error(cause: DockyardError) -> InDoubtError:
+    """Return the error for a command that has taken effect, but whose result this replica cannot decode."""
+    message = f"the result does not match its contract: {cause.message}"
+    if isinstance(cause, UnknownContractError):
+        return InDoubtError(message, code=cause.code, retry_after_seconds=get_retry_after(cause))
+    return InDoubtError(message, code="invalid-result")
+
+
+def key_reused_error() -> IdempotencyKeyReusedError:
+    """Return the error for an idempotency key that was already used with a different request."""
+    return IdempotencyKeyReusedError("this key was used with a different request; use a new key")
+
+
+def known_result(verdict: BarrierVerdict) -> StoredResult | DockyardError | None:
+    """Return the outcome that the barrier's verdict determines, or None if the command must be applied."""
+    match verdict:
+        case DuplicateVerdict(result=stored):
+            return StoredResult.decode(stored)
+        case AlreadyCompensatedVerdict():
+            return RejectedError(
+                "the compensation arrived before this action", code="already-compensated", is_stored=True
+            )
+        case ExpiredTransactionVerdict():
+            return TransactionExpiredError(
+                "the transaction is older than TRANSACTION_HISTORY_RETENTION_DAYS; start a new one"
+            )
+        case EmptyCompensationVerdict():
+            return NO_EFFECT
+        case KeyReusedVerdict():
+            return key_reused_error()
+        case FirstAttemptVerdict(do_result=stored) if (
+            stored is not None and StoredResult.decode(stored).payload is None
+        ):
+            # Nothing to compensate: the action was rejected, or the record only binds a client's key to a request.
+            return NO_EFFECT
+        case FirstAttemptVerdict() | InProgressVerdict():
+            return None
+
+
+def is_unanswered(verdict: BarrierVerdict) -> bool:
+    """Return whether a command has claimed its key and has no stored result yet."""
+    return isinstance(verdict, FirstAttemptVerdict | EmptyCompensationVerdict | InProgressVerdict)
+
+
+async def record_outcomes(
+    barrier: IdempotencyBarrier, outcomes: Sequence[tuple[BarrierKey, BarrierVerdict, Outcome]]
+) -> None:
+    """Store the new results of commands that were claimed and applied in the barrier's database transaction.
+
+    The claim of a command that failed is deleted. If it stayed, two concurrent retries would both find it without a
+    result, and both would apply the command.
+    """
+    new = [(key, outcome) for key, verdict, outcome in outcomes if is_unanswered(verdict)]
+    await barrier.store_results([(key, outcome.encode()) for key, outcome in new if isinstance(outcome, StoredResult)])
+    await barrier.release([key for key, outcome in new if isinstance(outcome, Exception)])

@@ -1,0 +1,353 @@
+"""The execution of an external action's commands: begin, call the outside system, and finish."""
+
+import dataclasses
+import math
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
+
+from msgspec.structs import replace
+
+from dockyard.batching.single_flight import SingleFlight
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.errors import (
+    DEFAULT_RETRY_AFTER_SECONDS,
+    DockyardError,
+    HandlerTimeoutError,
+    InDoubtError,
+    ManualActionRequiredError,
+    NotRepeatableError,
+    PendingError,
+    RejectedError,
+    UnavailableError,
+)
+from dockyard.execution_mode import ExecutionMode
+from dockyard.handlers.executor import Executor
+from dockyard.handlers.signatures import name_of
+from dockyard.handlers.watchdog import Invocation, run_handler
+from dockyard.idempotency.barrier import Operation
+from dockyard.idempotency.results import Outcome, StoredResult, encode_result, to_stored
+from dockyard.participant.action_command import ActionCommand, OutcomeListeners
+from dockyard.participant.external.call_table import CallWriter, UnfinishedCall, record_failure
+from dockyard.participant.external.functions import (
+    DeclaredFunctions,
+    decode_argument,
+    identify_call,
+)
+from dockyard.participant.external.pending import check_pending
+from dockyard.participant.external.plan import CallKind
+from dockyard.participant.external.transactions import (
+    Answer,
+    AttemptRunning,
+    CallRecorder,
+    CompletedCall,
+    Progress,
+    Waiting,
+)
+from dockyard.participant.two_phase import TwoPhaseResource
+from dockyard.process.failpoints import failpoint
+from dockyard.request.metadata import collect_failed_attempts, current_request, use_request_metadata
+from dockyard.resilience.failure_classification import (
+    describe_without_text,
+    throttled_error,
+    to_outage,
+)
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import use_context
+
+# Responses arrive one by one. While other calls are in flight, a group waits up to this long for more results, so that
+# they share one commit.
+FINISH_LINGER_SECONDS = 0.008
+# A function that ignores its deadline is cancelled this much later. One that obeys it raises a more precise error.
+CANCEL_DELAY_SECONDS = 1.0
+# How often a command looks whether the attempt that it waits for has ended.
+IN_FLIGHT_POLL_SECONDS = 0.5
+
+log = get_logger(__name__)
+
+
+def call_failpoints(service: str) -> tuple[str, str]:
+    """Return the names of the failpoints before and after a service's calls to outside systems."""
+    return f"{service}.call.before", f"{service}.call.after"
+
+
+class ExternalExecutor:
+    """The executor of one external action in a running service.
+
+    Args:
+        context: The running service.
+        functions: What the service has declared.
+        has_hooks: True if a hook may run in the transaction of an intent or a result. Otherwise these are batched
+            without `group_commit`, and usually need only one statement.
+        is_private: True if no choreography rule can run the action, and wait for its result.
+
+    Attributes:
+        functions: What the service has declared.
+        recorder: Writes the intents and results.
+    """
+
+    def __init__(
+        self, context: FrameworkContext, functions: DeclaredFunctions, *, has_hooks: bool, is_private: bool
+    ) -> None:
+        self.recorder = CallRecorder(functions)
+        self._answered_at: dict[CallKind | None, float] = {}
+        self._context = context
+        self.functions = functions
+        self._calls_in_flight = 0
+        self._is_draining = False
+        name = functions.action.name
+        self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
+        context.on_drain(self._drain)
+        self._two_phase = TwoPhaseResource(context, name, self.recorder.vote)
+        self._writer = None if has_hooks else context.get(CallWriter)
+        self._listeners = None if is_private else context.get(OutcomeListeners)
+        group_commit = functions.options.group_commit or not has_hooks
+        self._begins: Executor[ActionCommand, Progress] = Executor(
+            context, f"begin {name}", partial(self.recorder.begin, will_call=True), group_commit=group_commit
+        )
+        self._finishes: Executor[CompletedCall, Answer] = Executor(
+            context,
+            f"finish {name}",
+            self.recorder.finish,
+            group_commit=group_commit,
+            linger=lambda _, waited_seconds: FINISH_LINGER_SECONDS - waited_seconds if self._calls_in_flight else 0.0,
+        )
+
+    async def execute(self, command: ActionCommand, deadline_at: float) -> Outcome:
+        """Execute a command, including its part in two-phase commit."""
+        if command.mode is ExecutionMode.PREPARE:
+            if command.operation is Operation.DO:
+                return await self._prepare(command, deadline_at)
+            await self._two_phase.finish(command)
+        return await self.run(command, deadline_at)
+
+    async def run(self, command: ActionCommand, deadline_at: float = math.inf) -> StoredResult:
+        """Bring a command to its stored result, or join an identical command that is already in flight.
+
+        The shared work includes both transactions. Otherwise a duplicate could find the call unfinished, and repeat it
+        after its result has been stored.
+
+        Raises:
+            UnavailableError: If this attempt has not begun anything.
+            InDoubtError: If the command has begun. Recovery finishes it if the caller does not retry.
+            PendingError: If the command is an action that the outside system decides later.
+        """
+        key = command.key, command.mode, command.coordinator or command.claim_request.fingerprint.stored
+        return await self._single_flight.run(key, partial(self._run, command, deadline_at))
+
+    def has_answered(self, call: UnfinishedCall, since: float) -> bool:
+        """Return whether a call's function has worked for any call since a monotonic time."""
+        return self._answered_at.get(self._function_for(call), -math.inf) > since
+
+    def _function_for(self, call: UnfinishedCall) -> CallKind | None:
+        return CallKind.POLL if call.reference and CallKind.POLL in self.functions.by_kind else call.kind
+
+    async def _drain(self) -> None:
+        self._is_draining = True
+        await self._single_flight.drain()
+
+    async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
+        with use_context(command.trace_context):
+            ends_at = self._end_of_new_attempt()
+            progress = await self._begin(command, deadline_at)
+            if isinstance(progress, Exception):
+                raise progress
+            with reporting_in_doubt(command.action.name, command.transaction_id):
+                # This ends: a compensation waits for at most the action and the confirm, and each finishes only once.
+                # The action becomes pending at most once. Every attempt has a deadline, and a failing call is parked.
+                while isinstance(progress, Waiting | AttemptRunning):
+                    await self._wait(command, progress)
+                    # The wait may have used up the caller's time, and a call that is cut short stays in doubt.
+                    deadline_at, ends_at = math.inf, self._end_of_new_attempt()
+                    progress = await self._begins.submit(command, key=command.step_key)
+                if isinstance(progress, Exception):
+                    raise progress
+                if isinstance(progress, UnfinishedCall):
+                    return await self._attempt(progress, deadline_at, ends_at)
+                return progress
+
+    async def _begin(self, command: ActionCommand, deadline_at: float) -> Progress:
+        is_action = command.operation is Operation.DO and command.mode is ExecutionMode.IMMEDIATE
+        may_be_new = is_action and not command.is_choreographed  # A rule has already recorded its intent.
+        if self._writer and may_be_new and not self._is_draining:
+            call = UnfinishedCall(command, CallKind.EXECUTE, command.action.request_codec.encode(command.request))
+            if await self._writer.intents.submit(call, deadline=deadline_at):
+                return call
+        return await self._begins.submit(
+            command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
+        )
+
+    async def _finish(self, completed: CompletedCall) -> StoredResult:
+        command, answer = completed.call.command, completed.result
+        writer = self._writer if completed.hold is None and not self._listeners else None
+        if writer and isinstance(answer, StoredResult) and await writer.results.submit((command, answer)):
+            return answer
+        answer = await self._finishes.submit(completed, key=command.step_key)
+        if isinstance(answer, PendingError):
+            raise answer
+        return answer
+
+    def _end_of_new_attempt(self) -> float:
+        """Return the monotonic time by which an attempt that begins now must end, because another may then begin."""
+        seconds = self.functions.attempt_seconds_max + self._context.settings.breakpoint_seconds
+        return math.inf if self.functions.concurrent_attempts else self._context.clock.monotonic() + seconds
+
+    async def _wait(self, command: ActionCommand, progress: Waiting | AttemptRunning) -> None:
+        """Finish the command that blocks this one, or give an attempt in flight some time."""
+        if isinstance(progress, AttemptRunning):
+            await self._context.clock.sleep(IN_FLIGHT_POLL_SECONDS)
+            if self._is_draining:
+                raise UnavailableError(
+                    f"an attempt of {command.action.name} is in flight, and this replica is stopping"
+                )
+        elif progress.is_parked:
+            raise _parked_error(command.action.name)
+        elif progress.is_pending:
+            async with self._recording_failure(command):
+                await self._finish_pending(progress)
+        else:
+            with suppress(PendingError):
+                await self.run(progress.blocker)
+
+    async def _attempt(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult:
+        """Call the outside system, and record the answer or the failure."""
+        if call.is_parked:
+            raise _parked_error(call.command.action.name)
+        if call.throttled_seconds > 0:
+            raise throttled_error(call.throttled_seconds)
+        kind = self._function_for(call)
+        attempt = call if kind is call.kind else dataclasses.replace(call, kind=kind)
+        async with self._recording_failure(call.command, ends_at):
+            return await self._finish(CompletedCall(call, await self._call(attempt, deadline_at, ends_at)))
+
+    @asynccontextmanager
+    async def _recording_failure(self, command: ActionCommand, ends_at: float = -math.inf) -> AsyncIterator[None]:
+        try:
+            yield
+        except PendingError:
+            raise
+        except Exception as error:
+            # A process that was frozen past the end of its attempt must not end the attempt of another replica.
+            is_current = self._context.clock.monotonic() < ends_at
+            with suppress(UnavailableError, InDoubtError):
+                async with self._context.database.read() as connection:
+                    await record_failure(connection, command.key, error, ends_attempt=is_current)
+            raise
+
+    async def _finish_pending(self, waiting: Waiting) -> None:
+        """Ask the outside system to cancel a pending action, and poll the action to learn its outcome.
+
+        The action is polled even if the cancellation fails, which it may do because the action has just succeeded.
+        """
+        problem = f"{waiting.blocker.action.name} is still pending, and this command continues once it has a result"
+        failure: Exception = ManualActionRequiredError(problem)
+        if waiting.cancellation is not None and CallKind.CANCEL_PENDING not in self.functions.by_kind:
+            decorator = self.functions.decorator_name(CallKind.CANCEL_PENDING)
+            failure = ManualActionRequiredError(f"{problem}; to cancel it, declare {decorator}")
+        elif waiting.cancellation is not None:
+            try:
+                await self._call(waiting.cancellation, math.inf, math.inf)
+            except Exception as error:  # noqa: BLE001  # It is raised below, unless the action has a result.
+                failure = error
+        try:
+            await self._run(waiting.blocker, math.inf)  # Not `run`: a call in flight began before the cancellation.
+        except PendingError:
+            raise failure from None
+
+    async def _prepare(self, command: ActionCommand, deadline_at: float) -> Outcome:
+        """Make a hold at the outside system, and then prepare the transaction that starts its confirm."""
+        # A rejected step is not compensated, so it must be rejected before the hold is made.
+        self._two_phase.check_name(command)
+        await self._two_phase.require_support()
+        result = await self.run(command, deadline_at)
+        if result.code:
+            return result
+        with reporting_in_doubt(command.action.name, command.transaction_id):
+            outcome = await self._two_phase.prepare(command, deadline_at)
+            if isinstance(outcome, Exception):
+                raise outcome
+            return outcome
+
+    async def _call(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> Answer:
+        """Call the outside system, and return the result to store. Only an action or a try can be rejected."""
+        before_call, after_call = call_failpoints(self._context.name)
+        failpoint(before_call)
+        result: Answer
+        with collect_failed_attempts() as attempts:
+            try:
+                result = await self._call_function(call, deadline_at, ends_at)
+            except RejectedError as rejection:
+                if call.command.operation is not Operation.DO:
+                    raise ManualActionRequiredError(rejection.message, code=rejection.code) from rejection
+                result = to_stored(rejection)
+            except PendingError as answer:
+                check_pending(self.functions, call, answer)
+                result = answer
+        self._answered_at[call.kind] = self._context.clock.monotonic()
+        failpoint(after_call)
+        if isinstance(result, PendingError):
+            return result
+        return replace(result, failed_attempts=tuple(attempts), finished_at=self._context.clock.now())
+
+    async def _call_function(self, call: UnfinishedCall, deadline_at: float, ends_at: float) -> StoredResult:
+        assert call.kind is not None, "a waiting command has no call"
+        command, function = call.command, self.functions.get(call.kind).function
+        name, settings, now = name_of(function), self._context.settings, self._context.clock.monotonic()
+        timeout_seconds = min(self.functions.timeout_seconds, ends_at - CANCEL_DELAY_SECONDS - now)
+        if timeout_seconds <= 0:
+            raise InDoubtError(f"the time for {name} passed before it could be called; retry the same command")
+        if (key_seconds := self.functions.key_seconds_left(call)) <= 0:
+            raise NotRepeatableError(
+                f"the idempotency key of {name} is older than its `key_lifetime`, so a retry could take effect twice:"
+                " look the call up in the outside system, and use `dockyard dead-letters resolve`"
+            )
+        deadline_at = min(deadline_at, now + key_seconds, now + timeout_seconds + settings.breakpoint_seconds)
+        argument = decode_argument(command, call.kind, call.argument)
+        work = partial(function, identify_call(call), argument)
+        self._calls_in_flight += 1
+        try:
+            with use_request_metadata(replace(current_request(), deadline=deadline_at)):
+                value = await run_handler(
+                    settings, None, Invocation(name, work, timeout_seconds + CANCEL_DELAY_SECONDS)
+                )
+        except (TimeoutError, HandlerTimeoutError) as error:
+            raise InDoubtError(f"{name} timed out; retry the same command") from error
+        finally:
+            self._calls_in_flight -= 1
+        if command.operation is Operation.DO:
+            return encode_result(name, value, command.action.result_codec)
+        return call.success
+
+
+def _parked_error(action: str) -> InDoubtError:
+    """Return the error for a command whose call is parked. It has no retry delay, so a saga counts it and parks too."""
+    return InDoubtError(
+        f"the outside call of {action} is parked for an operator: see `dockyard dead-letters list`",
+        code=NotRepeatableError.default_code,
+    )
+
+
+@contextmanager
+def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
+    """Convert every error to `InDoubtError`, for a command that has begun, or to a subclass if it is not transient.
+
+    Any other class would tell the caller that the command has no effect, but recovery will complete it. The text of
+    another library's error may quote the request, and is left out.
+    """
+    try:
+        yield
+    except InDoubtError:
+        raise
+    except DockyardError as error:
+        is_transient = isinstance(error, UnavailableError) and not isinstance(error, HandlerTimeoutError)
+        # Always set a retry delay: it shows the caller that a dependency is failing, not this command.
+        seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
+        error_class = InDoubtError if is_transient else ManualActionRequiredError
+        raise error_class(error.message, code=error.code, retry_after_seconds=seconds) from error
+    except Exception as error:
+        if outage := to_outage(error):
+            raise outage from error
+        log.exception("external action failed", extra={"action": action, "transaction_id": transaction_id})
+        raise ManualActionRequiredError(
+            f"{describe_without_text(error)} in {action}; see the service's log", code="internal"
+        ) from error

@@ -1,0 +1,304 @@
+"""The framework's side of a `Service`: what has been declared, and how it is checked and opened at startup."""
+
+import inspect
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any, Generic, TypeVar
+
+from sqlalchemy import MetaData
+
+from dockyard.admin.audit_trail import read_trail_message, trail_router
+from dockyard.admin.choreographies import ChoreographySource
+from dockyard.admin.http_api import transaction_router
+from dockyard.admin.types import DistributedTransactionSource
+from dockyard.choreography.tracker import ChoreographyTracker
+from dockyard.clock import Clock, SystemClock
+from dockyard.commands.command_handler import CommandHandler
+from dockyard.context.framework_context import FrameworkContext, commit_failpoints, open_context
+from dockyard.context.safeguards import ALL_SAFEGUARDS, Safeguards
+from dockyard.db.roles import warn_about_excess_privileges
+from dockyard.erasure.contract import erase_action
+from dockyard.erasure.eraser import ErasureFunction, StoredTypes
+from dockyard.errors import StartupError
+from dockyard.eventsourcing.admin import ProjectionAdmin
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of
+from dockyard.eventsourcing.repository import Repository
+from dockyard.messaging.dead_letters import dead_letter_router
+from dockyard.messaging.service_messaging import ServiceMessaging
+from dockyard.messaging.topics import Topic
+from dockyard.participant.external.resolution import resolution_router
+from dockyard.participant.registered_actions import RegisteredAction
+from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer
+from dockyard.personal_data import marked_fields, refuse_personal_data
+from dockyard.process.failpoints import declare_failpoints
+from dockyard.saga.builder import Saga
+from dockyard.saga.compiler import CompiledSaga
+from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
+from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
+from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
+from dockyard.service.apis import DeclaredServicer, ServiceApis
+from dockyard.service.fault_routes import load_time_offset
+from dockyard.service.serve import (
+    ServiceComponents,
+    ServiceDefinition,
+)
+from dockyard.settings import ServiceSettings
+from dockyard.timers.http_api import timer_router
+from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
+from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
+
+S = TypeVar("S", bound=ServiceSettings)
+T = TypeVar("T")
+ActionT = TypeVar("ActionT", bound=RegisteredAction[Any, Any])
+
+
+class Resource(Generic[T]):
+    """A handle to an object that exists while its service runs. Call the handle to get the object."""
+
+    def __init__(self, name: str, open_value: Callable[[FrameworkContext], Any]) -> None:
+        self._name = name
+        self._open_value = open_value
+        self._values: list[T] = []
+
+    def __call__(self) -> T:
+        """Return the object. Raises `RuntimeError` if the service is not running, or has not opened it yet."""
+        if not self._values:
+            raise RuntimeError(f"{self._name} is not open: resources open at startup, in the order of declaration")
+        return self._values[0]
+
+    async def open(self, context: FrameworkContext) -> None:
+        """Create the object. The service calls this at startup."""
+        context.lifecycle.exit_stack.callback(self._values.clear)
+        if inspect.isasyncgenfunction(self._open_value):
+            value = await context.lifecycle.exit_stack.enter_async_context(
+                asynccontextmanager(self._open_value)(context)
+            )
+        else:
+            value = self._open_value(context)
+        self._values.append(await value if inspect.iscoroutine(value) else value)
+
+
+class ServiceRegistry(Generic[S]):
+    """The declarations of one `Service`, from which its process is opened and `dockyard check` reads its contracts.
+
+    Attributes:
+        apis: The REST and gRPC APIs.
+        messaging: The topics and subscriptions.
+        actions: The implemented actions, by name.
+        commands: The commands.
+        sagas: The versions and variants of the sagas that the service coordinates.
+        repositories: The read access to aggregates, by their class.
+        imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
+        erasure_function: The application's part of an erasure, if it has one.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        settings_class: type[S],
+        migrations: Path | None,
+        metadata: MetaData | None,
+        apis: ServiceApis,
+        *,
+        is_embedded: bool,
+    ) -> None:
+        self.name = name
+        self.is_embedded = is_embedded
+        self.process = ServiceDefinition(name, settings_class, migrations, self.build, metadata, is_embedded)
+        self.apis = apis
+        self.messaging = ServiceMessaging(name)
+        self.actions: dict[str, RegisteredAction[Any, Any]] = {}
+        self.commands: list[CommandHandler[Any, Any]] = []
+        self.sagas: list[CompiledSaga] = []
+        self.repositories: dict[type[Aggregate], Repository[Any]] = {}
+        self.imported_types: dict[str, type] = {}
+        self.erasure_function: ErasureFunction | None = None
+        self._resources: list[Resource[Any]] = []
+        self._handler_names: set[str] = set()
+        self._context: FrameworkContext | None = None
+        self.add_resource(self.messaging.start)
+        self.apis.admin_app.include_router(dead_letter_router(lambda: self.context))
+        self.apis.admin_app.include_router(resolution_router(lambda: self.context))
+        self.apis.admin_app.include_router(timer_router(lambda: self.context.database))
+        self.add_resource(self.apis.reset_load_protection)
+        declare_failpoints(*commit_failpoints(name))
+
+    @property
+    def context(self) -> FrameworkContext:
+        """The running service. Raises `RuntimeError` if it is not running."""
+        if self._context is None:
+            remedy = (
+                "enter `service.lifespan(app)` in the application's lifespan"
+                if self.is_embedded
+                else "use it in a route or a handler, and in a test enter `service.running(settings)` first"
+            )
+            raise RuntimeError(f"the service {self.name} is not running: {remedy}")
+        return self._context
+
+    @asynccontextmanager
+    async def open(
+        self, settings: S, clock: Clock, safeguards: Safeguards = ALL_SAFEGUARDS
+    ) -> AsyncIterator[FrameworkContext]:
+        """Check the declarations and the schema, and open the resources in order. They are closed on exit."""
+        if self._context is not None:
+            raise RuntimeError(f"the service {self.name} is already running in this process")
+        try:
+            async with open_context(self.name, settings, clock, safeguards) as self._context:
+                self.check_personal_data()
+                await self._check_schema()
+                await load_time_offset(self.context)
+                for resource in self._resources:
+                    await resource.open(self.context)
+                await self.apis.protect(self.context, is_embedded=self.is_embedded)
+                yield self.context
+        finally:
+            self._context = None
+
+    async def _check_schema(self) -> None:
+        from dockyard.db import schema  # noqa: PLC0415  (loads Alembic)
+
+        schema.require_migrations(self.name, self.process.migrations)
+        try:
+            await schema.check_schema(self.context.database, self.process.migrations, self.name)
+        except schema.SchemaMismatchError as error:
+            if self.is_embedded:
+                error.add_note("To migrate at startup, pass `migrate=True` to `service.lifespan`.")
+            raise
+
+    @asynccontextmanager
+    async def build(self, settings: S, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[ServiceComponents]:
+        """Open the service, and yield the servers and tasks that its process runs."""
+        async with self.open(settings, SystemClock(), safeguards) as context:
+            if not self.is_embedded:  # The roles of an application's database are its own choice.
+                await warn_about_excess_privileges(context.database)
+            yield self.apis.create_components(context)
+
+    def add_resource(self, open_value: Callable[[FrameworkContext], Any]) -> Resource[Any]:
+        """Declare what is opened at startup, after all earlier declarations. See `Service.resource`."""
+        resource: Resource[Any] = Resource(getattr(open_value, "__name__", "a resource"), open_value)
+        self._resources.append(resource)
+        return resource
+
+    def reserve_name(self, name: str) -> None:
+        """Check that the name of an action or command is unique, because it scopes their idempotency records."""
+        if name in self._handler_names:
+            raise ValueError(f"{self.name} already has an action or command named {name}")
+        self._handler_names.add(name)
+
+    def add_action(self, registered: ActionT) -> ActionT:
+        """Register an implementation of an action. `action` and its variants call this."""
+        action = registered.action
+        if action.participant != self.name:
+            raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")
+        self.reserve_name(action.name)
+        if not self.actions:
+            self.apis.servicers.append(
+                DeclaredServicer(
+                    PARTICIPANT_SERVICE,
+                    lambda: create_servicer(self.context, partial(read_trail_message, self.context)),
+                    add_ParticipantServiceServicer_to_server,
+                )
+            )
+            self.apis.app.include_router(trail_router(self.name, lambda: self.context))
+        self.actions[action.name] = registered
+        self.add_resource(registered.start)
+        return registered
+
+    def add_coordinator(
+        self,
+        sagas: Sequence[Saga[Any]],
+        choreographies: Sequence[ChoreographyTracker],
+        transactions: DistributedTransactionSource | None,
+    ) -> Coordinator:
+        """Register the sagas with their external steps, the admin API and the API for participants."""
+        if any(servicer.name == COORDINATOR_SERVICE for servicer in self.apis.servicers):
+            raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas at once")
+        choreographed = [step.action for tracker in choreographies for step in tracker.steps]
+        compiled = compile_sagas(self.name, sagas, choreographed)
+        for tracker in choreographies:
+            self.add_resource(tracker.open)
+        if choreographies:
+            transactions = ChoreographySource(lambda: self.context, choreographies, transactions)
+        participants = [action.participant for action in choreographed]
+        running = self.add_resource(lambda context: open_coordinator(context, compiled, transactions, participants))
+        for step in list_external_steps(compiled.values()):
+            step_action = ExternalStepAction(lambda: self.context, lambda: running().runtime, step)
+            self.reserve_name(step_action.action.name)
+            self.add_resource(step_action.start)
+        self.apis.readiness_checks.append(lambda: running().runtime.isolation.check())  # noqa: PLW0108  (late binding)
+        self.apis.admin_app.include_router(transaction_router(lambda: running().admin))
+        self.apis.servicers.append(
+            DeclaredServicer(
+                COORDINATOR_SERVICE,
+                lambda: OutcomeServicer(running().outcomes),
+                add_CoordinatorServiceServicer_to_server,
+            )
+        )
+        self.sagas += compiled.values()
+        return Coordinator(compiled, running)
+
+    @cached_property
+    def projection_admin(self) -> ProjectionAdmin:
+        """The admin API of the projections, which exists from the first one on."""
+        admin = ProjectionAdmin(lambda: self.context)
+        self.apis.admin_app.include_router(admin.create_router())
+        return admin
+
+    @property
+    def published_topics(self) -> Sequence[Topic]:
+        """The topics that the service has declared with `publishes` or in its choreography rules."""
+        return tuple(self.messaging.published)
+
+    @property
+    def subscribed_events(self) -> Mapping[Topic, Sequence[type]]:
+        """The event types for which the service has a handler or a choreography rule, by topic."""
+        return {topic: self.messaging.list_event_types(topic) for topic in self.messaging.subscriptions}
+
+    def list_stored_types(self) -> StoredTypes:
+        """Return the types of all payloads that the service can store, for an erasure."""
+        topics = (*self.published_topics, *self.subscribed_events)
+        events = {f"{topic.name}:{topic.codec(event).name}": event for topic in topics for event in topic.events}
+        return StoredTypes(
+            aggregates={definition_of(cls).name: cls for cls in self.repositories},
+            messages=events | self.imported_types,
+            timers={item.name: item.request_type for item in self.commands if isinstance(item.request_type, type)},
+            sagas=[(saga.plan.name, saga.declaration.input_codec.type) for saga in self.sagas],
+            actions={name: registered.action.request_codec.type for name, registered in self.actions.items()},
+        )
+
+    def check_personal_data(self) -> None:
+        """Check that an erasure can reach all marked fields of this service. Startup and `dockyard check` call this.
+
+        Raises:
+            StartupError: If the service lacks `erasure`, or a saga that erases has a marked field in its input.
+            TypeError: If a result has a marked field.
+        """
+        self._require_erasure()
+        self._refuse_personal_results()
+
+    def _require_erasure(self) -> None:
+        marked = self.list_stored_types().find_marked()
+        if marked and erase_action(self.name).name not in self.actions:
+            raise StartupError(
+                f"{self.name} can store the personal data in {marked[0].__name__}, but could not erase it:"
+                " call `service.erasure()`, and add `erase_action` for this service to the saga that erases"
+            )
+        for saga in self.sagas:
+            is_erasing = any(activity.action is erase_action(self.name) for activity in saga.remote_activities)
+            if is_erasing and marked_fields(saga.declaration.input_codec.type):
+                raise StartupError(
+                    f"the saga {saga.plan.name} would wait for its own end, because it erases personal data and has"
+                    " some in its input: start the erasure as a second saga, whose input has only ids"
+                )
+
+    def _refuse_personal_results(self) -> None:
+        """Repeat the check of each declaration, which cannot see the marks in a class that is defined later."""
+        results = [
+            *((name, registered.action.result_codec.type) for name, registered in self.actions.items()),
+            *((command.name, command.result_type) for command in self.commands),
+            *((step.name, step.result_codec.type) for saga in self.sagas for step in saga.plan.steps),
+        ]
+        for name, result_type in results:
+            refuse_personal_data(result_type, f"the result of {name}")

@@ -1,0 +1,556 @@
+"""Service settings, built on pydantic-settings.
+
+A setting comes from the variable `<PREFIX><FIELD>`, or from the file that `<PREFIX><FIELD>_FILE` names, which is how
+container platforms pass secrets. A variable with the prefix that matches no field is an error, so a misspelt or
+removed name is noticed. Field descriptions are published in docs/configuration.md.
+"""
+
+import json
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+from typing import Annotated, Any, Literal, Self, TypeVar
+
+from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
+from pydantic.fields import FieldInfo
+from pydantic_core import PydanticCustomError
+from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
+
+from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
+from dockyard.request.memory_budget import DEFAULT_REQUEST_MEMORY_MIB
+
+SECRET_FILE_CHARACTERS_MAX = 65_536
+# With the default timeouts, a statement waits 4 seconds for a lock.
+LOCK_TIMEOUT_RATIO = 8 / 9
+DATABASE_URL_PATTERN = r"^postgres(ql|ql\+asyncpg)?://"
+# Only public-key algorithms: with a symmetric one, the issuer's public key could be used to sign tokens.
+_ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
+_PEER_SECRET = r"[A-Za-z0-9_+/=-]{32,256}"
+
+S = TypeVar("S", bound="Settings")
+
+
+class InvalidSettingsError(Exception):
+    """An error that lists invalid settings, without their values, which may be secrets."""
+
+
+@dataclass(frozen=True, slots=True)
+class _UnusableSecretFile:
+    """A placeholder for a setting whose secret file (`_FILE` variable) cannot be used; validation reports why."""
+
+    reason: str
+    is_missing: bool = False
+
+
+class _SecretFileAndUnknownEnvSource(PydanticBaseSettingsSource):
+    """A settings source that reads secrets from the files in `_FILE` variables and flags unknown variables."""
+
+    def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
+        variable = f"{self.config['env_prefix']}{field_name.upper()}"
+        if variable in os.environ:
+            return _UnusableSecretFile(f"{variable} is also set; remove one of the two"), field_name, False
+        return _read_secret(os.environ[f"{variable}_FILE"]), field_name, False
+
+    def __call__(self) -> dict[str, Any]:
+        prefix, fields = self.config["env_prefix"], self.settings_cls.model_fields
+        values: dict[str, Any] = {}
+        for variable, value in os.environ.items():
+            name = variable.removeprefix(prefix).lower()
+            if not variable.startswith(prefix) or name in fields:
+                continue
+            field = name.removesuffix("_file")
+            if variable.isupper() and field in fields:
+                values[field] = self.get_field_value(fields[field], field)[0]
+            else:
+                values[name] = value
+        return values
+
+
+class Settings(BaseSettings):
+    """Base class of all settings. Each service's class sets its own `env_prefix`."""
+
+    model_config = SettingsConfigDict(
+        env_prefix="DOCKYARD_SERVICE_", frozen=True, extra="forbid", hide_input_in_errors=True
+    )
+
+    @classmethod
+    def settings_customise_sources(
+        cls,
+        settings_cls: type[BaseSettings],
+        init_settings: PydanticBaseSettingsSource,
+        env_settings: PydanticBaseSettingsSource,
+        dotenv_settings: PydanticBaseSettingsSource,
+        file_secret_settings: PydanticBaseSettingsSource,
+    ) -> tuple[PydanticBaseSettingsSource, ...]:
+        """Return the default pydantic-settings sources plus one for secret files (`_FILE`) and unknown variables."""
+        return (
+            init_settings,
+            _SecretFileAndUnknownEnvSource(settings_cls),
+            env_settings,
+            dotenv_settings,
+            file_secret_settings,
+        )
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _reject_unusable_file(cls, value: object) -> object:
+        if isinstance(value, _UnusableSecretFile):
+            raise PydanticCustomError("unusable_file", "{reason}", {"reason": value.reason})
+        return value
+
+
+class DatabaseSettings(Settings):
+    """A settings class with only the place of the service's data."""
+
+    database_url: str = Field(
+        pattern=DATABASE_URL_PATTERN,
+        repr=False,
+        description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
+    )
+
+    @field_validator("database_url", "database_owner_url", "redis_url", check_fields=False)
+    @classmethod
+    def _validate_url(cls, url: str) -> str:
+        if not is_parseable_url(url):
+            raise PydanticCustomError("server_url", MALFORMED_URL_MESSAGE)
+        return url
+
+
+class MigrationSettings(DatabaseSettings):
+    """The settings of `python -m dockyard PACKAGE migrate`. A service itself does not start with the owner's URL."""
+
+    database_owner_url: str = Field(default="", pattern=DATABASE_URL_PATTERN, repr=False, validate_default=False)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _ignore_missing_file(cls, values: dict[str, Any]) -> dict[str, Any]:
+        """Accept an optional Kubernetes Secret that does not exist, as in a deployment with only one role."""
+        url = values.get("database_owner_url")
+        if isinstance(url, _UnusableSecretFile) and url.is_missing:
+            del values["database_owner_url"]
+        return values
+
+
+class AuthSettings(Settings):
+    """The settings for verifying access tokens, which the services and the console share."""
+
+    auth_issuer: str = Field(
+        default="",
+        description="URL of the OpenID Connect provider, exactly as in the tokens' `iss` claim. Required unless there"
+        " is a development key, or the service has only its own authentication. See"
+        " [Authentication](authentication.md).",
+    )
+    auth_development_key: str = Field(
+        default="",
+        description="For development only: the public key, in PEM format, of the tokens from `dockyard token`. A"
+        " service with `AUTH_ISSUER` refuses to start with it.",
+    )
+    auth_audience: str = Field(
+        default="dockyard", min_length=1, description="Comma-separated audiences. A token must name one of them."
+    )
+    auth_audience_claim: Literal["aud", "client_id"] = Field(
+        default="aud",
+        description="The claim with the audience. With `client_id`, `AUTH_AUDIENCE` lists the allowed clients, and a"
+        " token that has an `aud` claim is refused, as every ID token has one.",
+    )
+    auth_jwks_url: str = Field(
+        default="",
+        description="URL of the issuer's keys. If empty, it is read from the issuer's discovery document.",
+    )
+    auth_algorithms: str = Field(
+        default="RS256,ES256",
+        pattern=rf"^{_ALGORITHM}(,{_ALGORITHM})*$",
+        description="Comma-separated signature algorithms that are accepted. Only public-key algorithms are allowed.",
+    )
+    auth_token_types: str = Field(
+        default="at+jwt",
+        min_length=1,
+        description="Comma-separated values that a token's `typ` header may have. Many providers use `JWT`. The value"
+        " `none` accepts a token without that header.",
+    )
+    auth_subject_claim: str = Field(default="sub", min_length=1, description="The claim with the user's id.")
+    auth_scope_claim: str = Field(
+        default="scope",
+        min_length=1,
+        description="The claim with the scopes, as a list or separated by spaces. A path such as `realm_access.roles`"
+        " selects a nested claim.",
+    )
+
+    @field_validator("auth_issuer", "auth_jwks_url")
+    @classmethod
+    def _require_secure_issuer(cls, url: str) -> str:
+        if url and not is_secure_url(url):
+            raise PydanticCustomError("auth_issuer", "must be the https URL of your identity provider")
+        return url
+
+    @field_validator("auth_development_key")
+    @classmethod
+    def _refuse_with_issuer(cls, key: str, info: ValidationInfo) -> str:
+        if key and info.data.get("auth_issuer"):
+            raise PydanticCustomError("development_key", "not allowed together with AUTH_ISSUER; remove it")
+        return key
+
+
+class ServiceSettings(AuthSettings, DatabaseSettings):
+    """The framework's settings: ports, database, Redis, TLS, logging, shutdown, retention and coordination."""
+
+    redis_url: str = Field(
+        default="",
+        pattern=r"^((rediss?(\+sentinel)?|unix)://.*)?$",
+        repr=False,
+        description="URL of the Redis message broker. If empty, the service publishes and consumes no events.",
+    )
+    redis_namespace: str = Field(
+        default="",
+        pattern=r"^[A-Za-z0-9._-]{0,64}$",
+        validate_default=True,
+        description="Prefix of all Redis keys, required with `REDIS_URL`. Must be the same in all services of one"
+        " installation, and differ from that of any other installation on the same Redis.",
+    )
+    host: str = Field(default="127.0.0.1", description="Address to listen on. `::` listens on all interfaces.")
+    http_port: int = Field(ge=1, le=65535, description="Port of the REST API, its documentation and the health checks.")
+    grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the gRPC API. 0 disables it.")
+    admin_http_port: int = Field(
+        ge=1, le=65535, description="Port of `/metrics` and the admin REST API. Do not expose it to clients."
+    )
+    internal_grpc_port: int = Field(
+        default=0,
+        ge=0,
+        le=65535,
+        description="Port of the gRPC API for other services, such as saga commands. Do not expose it to clients. 0"
+        " disables it.",
+    )
+    allowed_hosts: str = Field(
+        default="localhost,127.0.0.1,[::1]",
+        description="Comma-separated host names, without ports, that an HTTP request's `Host` header may have."
+        " `*.example.com` matches subdomains. Health checks and `/metrics` accept any host.",
+    )
+    root_path: str = Field(
+        default="",
+        pattern=r"^(/[A-Za-z0-9._~-]+)*$",
+        description="Path prefix that a proxy strips before it forwards to the REST API, such as `/api`.",
+    )
+    forwarded_allow_ips: str = Field(
+        default="127.0.0.1",
+        description="Comma-separated addresses or networks of the proxies whose `X-Forwarded-For` and"
+        " `X-Forwarded-Proto` are trusted.",
+    )
+    cors_origins: str = Field(
+        default="",
+        description="Comma-separated origins that may call the REST API and open WebSockets from a browser, such as"
+        " `https://app.example`. If empty, CORS is disabled.",
+    )
+    cors_allow_credentials: bool = Field(
+        default=False, description="Let the pages of `CORS_ORIGINS` send cookies. Not allowed with the origin `*`."
+    )
+    rate_limit_per_10s: int = Field(
+        default=300,
+        ge=1,
+        le=100_000,
+        description="Default rate limit: requests in ten seconds by one user to one route or gRPC method of one"
+        " replica. It is ten times as high where a scope is required. A route's own rate limit replaces it.",
+    )
+    http_body_timeout_seconds: float = Field(
+        default=30,
+        gt=0,
+        le=3600,
+        description="How long a client may take to send a request body, plus a second for each 64 KiB, or to accept a"
+        " part of a streamed response or a WebSocket message.",
+    )
+    request_memory_mib: int = Field(
+        default=DEFAULT_REQUEST_MEMORY_MIB,
+        ge=8,
+        le=65_536,
+        description="Size of each memory budget for requests and connections. Raise it, together with the container's"
+        " limit, for more concurrent requests or for more than five replicas of a calling service.",
+    )
+    http_parser: Literal["h11", "httptools"] = Field(
+        default="h11",
+        description="HTTP parser of the REST API. `httptools` needs less CPU but accepts headers of any size: use it"
+        " only behind a proxy that limits them.",
+    )
+    tls_directory: str = Field(
+        default="",
+        description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS (mTLS) on the gRPC and admin"
+        " ports.",
+    )
+    log_level: str = Field(
+        default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
+    )
+    database_pool_size: int = Field(
+        default=8, ge=1, le=100, description="Size of the main connection pool. A replica opens up to 8 more."
+    )
+    handler_timeout_seconds: float = Field(
+        default=4.5,
+        gt=0,
+        le=3600,
+        description="How long a handler without its own `timeout_seconds` may run. The default is below a saga step's"
+        " timeout, so that the coordinator learns of the failure. A statement waits a little less for a lock.",
+    )
+    database_statement_timeout_seconds: float = Field(
+        default=10, gt=0, le=3600, description="How long one SQL statement may run."
+    )
+    database_idle_transaction_timeout_seconds: float = Field(
+        default=3,
+        ge=0.1,
+        le=3600,
+        description="How long a frozen replica keeps its locks. It does not limit a handler, whose transaction is kept"
+        " alive.",
+    )
+    shutdown_delay_seconds: float = Field(
+        default=0,
+        ge=0,
+        le=300,
+        description="How long a stopping process keeps serving while `/readyz` returns 503, so that load balancers"
+        " can remove it.",
+    )
+    drain_seconds: float = Field(
+        default=10.0,
+        gt=0,
+        le=300,
+        description="How long a stopping process waits for work in flight to finish. If it still runs three seconds"
+        " later, it logs what hangs and exits with 1.",
+    )
+    reuse_port: bool = Field(
+        default=False,
+        description="Let a new process bind the same ports before this one stops, for restarts without downtime.",
+    )
+    peers: dict[str, str] = Field(
+        default={},
+        description="The services that this one calls, as a JSON object from name to the `host:port` of its"
+        " internal gRPC port, or to an HTTP URL.",
+    )
+    peer_secrets: dict[str, Annotated[str, Field(pattern=rf"^{_PEER_SECRET}(,{_PEER_SECRET})*$")]] = Field(
+        default={},
+        repr=False,
+        description="The secret that this service shares with each gRPC peer, as a JSON object by name. Not used with"
+        " mTLS. To rotate one, list several with commas: the first is sent, and all are accepted.",
+    )
+    callers: list[str] = Field(
+        default=[],
+        description="The services that may send commands to this one and call its internal gRPC methods, as a JSON"
+        " array of names.",
+    )
+    idempotency_key_retention_days: float = Field(
+        default=7,
+        gt=0,
+        le=3650,
+        description="How long an `Idempotency-Key` is stored. During this time, a duplicate request has no effect.",
+    )
+
+    # Coordinators and participants.
+    transaction_history_retention_days: float = Field(
+        default=90,
+        gt=0,
+        le=3650,
+        description="How long the timeline and deduplication records of a finished distributed transaction are"
+        " stored. Must be the same in all services. Those of an unfinished one are stored regardless.",
+    )
+    recovery_min_age_seconds: float = Field(
+        default=10.0,
+        ge=0,
+        le=3600,
+        description="Age at which an unfinished call to an outside system, left by a failure or crash, is repeated.",
+    )
+    recovery_interval_seconds: float = Field(
+        default=5.0,
+        gt=0,
+        le=600,
+        description="Delay before a failed outside call is repeated for the first time, or a parked saga is resumed.",
+    )
+    call_park_after_seconds: float = Field(
+        default=300.0,
+        ge=0,
+        le=86_400,
+        description="How long a call to an outside system, or the end of an expired hold, may fail before it is parked."
+        " During an outage, a call is parked only if its idempotency key expires.",
+    )
+
+    # Coordinators.
+    lease_seconds: float = Field(
+        default=4,
+        ge=1,
+        le=60,
+        description="How long after a replica last renewed its lease other replicas take over its sagas.",
+    )
+    lease_store_url: str = Field(
+        default="",
+        pattern=r"^(etcd://[^/]+)?$",
+        description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
+    )
+    sagas_in_flight_max: int = Field(
+        default=2000,
+        ge=1,
+        le=100_000,
+        description="The most sagas of one kind that a replica runs at once, whatever their `concurrency_max`.",
+    )
+    audit_trail_timeout_seconds: float = Field(
+        default=0.5, gt=0, le=60, description="How long a timeline waits for each participant's records."
+    )
+
+    # Participants.
+    hold_timeout_seconds: float = Field(
+        default=60,
+        gt=0,
+        le=86_400,
+        description="How long a TCC hold lasts before the service asks the coordinator for the outcome. The"
+        " `hold_timeout` of `Saga.as_tcc` overrides it.",
+    )
+    prepared_tx_resolve_after_seconds: float = Field(
+        default=30,
+        ge=0,
+        le=86_400,
+        description="How long a two-phase transaction stays prepared before the service asks the coordinator for the"
+        " outcome.",
+    )
+    batch_response_timeout_seconds: float = Field(
+        default=0.25,
+        gt=0,
+        le=10,
+        description="How long a slow command may delay the results of the other commands in its batch.",
+    )
+
+    # Development and tests.
+    breakpoint_seconds: float = Field(
+        default=0,
+        ge=0,
+        le=86_400,
+        description="For development only: time that is added to the timeouts that a process at a breakpoint would"
+        " exceed. `dockyard dev --except` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
+    )
+    abandon_changed_sagas: bool = Field(
+        default=False,
+        description="For development only: at startup, close the unfinished sagas whose steps were changed or removed,"
+        " without compensation. `dockyard dev --abandon-sagas` sets it. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
+        " 127.0.0.1.",
+    )
+    failpoint: str = Field(
+        default="",
+        description="For tests only: the failpoint at which the process kills itself with SIGKILL. Requires"
+        " `AUTH_DEVELOPMENT_KEY` and the `HOST` 127.0.0.1.",
+    )
+    group_commit_timeout_seconds: float = Field(
+        default=1,
+        gt=0,
+        le=60,
+        description="For tests only: how long the handlers of a group may take together before each runs again alone."
+        " Raise it, so that a slow machine does not split groups. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
+        " 127.0.0.1.",
+    )
+
+    @field_validator("redis_namespace")
+    @classmethod
+    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
+        # There is no default: two installations that shared it would execute each other's commands.
+        if info.data.get("redis_url") and not namespace:
+            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
+        return namespace
+
+    @field_validator("cors_allow_credentials")
+    @classmethod
+    def _refuse_with_any_origin(cls, is_allowed: bool, info: ValidationInfo) -> bool:
+        if is_allowed and "*" in split_list(info.data.get("cors_origins", "")):
+            raise PydanticCustomError("cors", "any site could act as its visitors; replace `*` in CORS_ORIGINS")
+        return is_allowed
+
+    @model_validator(mode="after")
+    def _refuse_outside_development(self) -> Self:
+        # In production, a frozen process would keep its locks for hours, and an abandoned saga would lose money.
+        variables = [
+            self.model_config["env_prefix"] + name.upper()
+            for name in ("breakpoint_seconds", "abandon_changed_sagas", "failpoint", "group_commit_timeout_seconds")
+            # Not the default of this instance's class, which a subclass may have changed.
+            if getattr(self, name) != ServiceSettings.model_fields[name].default
+        ]
+        if variables and not (self.auth_development_key and self.host == "127.0.0.1"):
+            raise PydanticCustomError(
+                "development_only",
+                "{variables}: allowed only with AUTH_DEVELOPMENT_KEY and the HOST 127.0.0.1; restore the default",
+                {"variables": ", ".join(variables)},
+            )
+        return self
+
+    @field_validator("peer_secrets", mode="before")
+    @classmethod
+    def _parse_secret_file(cls, value: object) -> object:
+        return json.loads(value) if isinstance(value, str) else value
+
+    @property
+    def database_lock_timeout_seconds(self) -> float:
+        """The limit of a wait for a lock. It ends first, so that a locked row is not a handler's failure."""
+        return LOCK_TIMEOUT_RATIO * min(self.handler_timeout_seconds, self.database_statement_timeout_seconds)
+
+    @property
+    def hold_resolve_interval_seconds(self) -> float:
+        """The interval between checks for expired holds: a second, or less if holds expire within two."""
+        return min(max(min(self.hold_timeout_seconds, self.prepared_tx_resolve_after_seconds) / 2, 0.1), 1)
+
+    @property
+    def purge_interval_seconds(self) -> float:
+        """The interval between purges of expired records: a minute, or less if records expire within minutes."""
+        retention_seconds = timedelta(days=self.idempotency_key_retention_days).total_seconds()
+        return min(max(retention_seconds / 20, 0.5), 60)
+
+
+def split_list(setting: str) -> list[str]:
+    """Return the items of a comma-separated setting."""
+    return setting.replace(",", " ").split()
+
+
+def load_settings(cls: type[S], values: Mapping[str, Any] | None = None) -> S:
+    """Read and validate a settings class from `values` and, for the other fields, from environment variables.
+
+    Raises:
+        InvalidSettingsError: If a setting is missing, unknown or invalid.
+    """
+    try:
+        return cls(**values or {})
+    except ValidationError as error:
+        prefix = cls.model_config["env_prefix"]
+        problems = [
+            _format_problem(prefix + "_".join(map(str, detail["loc"])).upper(), detail["type"], detail["msg"])
+            for detail in error.errors()
+        ]
+        raise InvalidSettingsError("invalid settings:\n  " + "\n  ".join(problems)) from None
+
+
+def load_migration_settings(cls: type[ServiceSettings]) -> MigrationSettings:
+    """Read only a service's database URLs from the environment, which is all that a migration needs.
+
+    Raises:
+        InvalidSettingsError: If `database_url` is missing, or a URL is invalid.
+    """
+
+    class PrefixedSettings(MigrationSettings):
+        model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
+
+    return load_settings(PrefixedSettings)
+
+
+def _read_secret(path: str) -> str | _UnusableSecretFile:
+    try:
+        with Path(path).open(encoding="utf-8") as file:
+            value = file.read(SECRET_FILE_CHARACTERS_MAX + 1)
+    except OSError as error:
+        return _UnusableSecretFile(f"{path} cannot be read ({error.strerror})", isinstance(error, FileNotFoundError))
+    except UnicodeDecodeError:
+        return _UnusableSecretFile(f"{path} is not UTF-8 text")
+    if len(value) > SECRET_FILE_CHARACTERS_MAX:
+        return _UnusableSecretFile(f"{path} is longer than {SECRET_FILE_CHARACTERS_MAX} characters")
+    return value.rstrip("\r\n")
+
+
+def _format_problem(variable: str, error_type: str, message: str) -> str:
+    match error_type:
+        case "extra_forbidden":
+            return f"{variable} is not a setting of this service; remove it or correct its name"
+        case "missing":
+            return f"{variable} is missing; set it"
+        case "unusable_file":
+            return f"{variable}_FILE: {message}"
+        case "development_only":
+            return message
+        case _:
+            return f"{variable}: {message}"

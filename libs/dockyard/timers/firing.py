@@ -1,0 +1,80 @@
+"""The jobs that fire timers and schedules.
+
+A timer takes effect once because its handler's transaction deletes it, and rolls back if it is already gone.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple
+
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.errors import DockyardError, RejectedError
+from dockyard.handlers.executor import Executor
+from dockyard.handlers.invocations import invoke_handlers
+from dockyard.handlers.watchdog import Invocation
+from dockyard.jobs.queue import FAILURES_MAX, JobKind, JobQueue
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.jobs.table import Job, JobReplacement, begin_jobs, replace_job
+from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import child_span, restore_context, use_context
+from dockyard.timers.scheduler import KIND_PREFIX, Scheduler, TimerCommand
+from dockyard.transaction import Transaction
+
+RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=1.0, delay_seconds_max=30.0)
+
+log = get_logger(__name__)
+
+
+class Firing(NamedTuple):
+    """One invocation of a handler for a job, with the `tx.id` that it gets and the change that finishes the job."""
+
+    handler: Callable[[Transaction, Any], Awaitable[object]]
+    argument: object
+    transaction_id: str
+    finish: JobReplacement
+
+
+def declare_timers(context: FrameworkContext, command: TimerCommand[Any]) -> None:
+    """Accept and fire the timers of a command. Call this at startup."""
+
+    def prepare(timer: Job) -> Firing:
+        request = command.request_codec.receive(timer.data)
+        return Firing(command.function, request, timer.key, JobReplacement(timer.kind, timer.key, finishes=timer))
+
+    context.get(Scheduler).commands[command.name] = command
+    declare_firing(context, KIND_PREFIX + command.name, command.timeout_seconds, prepare)
+
+
+def declare_firing(
+    context: FrameworkContext,
+    kind: str,
+    timeout_seconds: float | None,
+    prepare: Callable[[Job], Firing],
+    ensure_job: Callable[[], Awaitable[None]] | None = None,
+) -> None:
+    """Declare a kind of job that calls a handler in a transaction. A rejection finishes the job without an effect."""
+    category, _, name = kind.partition(":")
+
+    async def run_handler(unit: UnitOfWork, jobs: Sequence[Job]) -> list[None]:
+        await begin_jobs(unit.connection, jobs)
+        firing = prepare(jobs[0])
+
+        async def invoke() -> None:
+            replace_job(unit, firing.finish)  # Before the handler, which may schedule a successor.
+            await firing.handler(Transaction(unit, firing.transaction_id, name), firing.argument)
+
+        (refusal,) = await invoke_handlers(unit, [Invocation(name, invoke, timeout_seconds)])
+        if isinstance(refusal, RejectedError):
+            replace_job(unit, firing.finish)
+            log.warning("timer rejected", extra={"command": name, "key": firing.transaction_id, "code": refusal.code})
+        elif isinstance(refusal, DockyardError):
+            raise refusal
+        return [None]
+
+    executor = Executor(context, f"{name} ({category})", run_handler)
+
+    async def fire(job: Job) -> None:
+        with use_context(restore_context(job.traceparent)), child_span(f"{category} {name}"):
+            await executor.submit(job)
+
+    context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY, ensure_job=ensure_job))
