@@ -253,8 +253,7 @@ class Consumer:
                     raise
                 except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
                     # If the database is unavailable this fails too, and the same messages are read again.
-                    self._log_deferral(traced, error)
-                    await self._defer(batch, describe_exception(error))
+                    await self._defer(batch, self._report_failure(traced, error))
         except AlreadyConsumedError:
             return False
         if batch.copies:
@@ -287,8 +286,7 @@ class Consumer:
         except Exception as error:
             if connection.is_closed:
                 raise
-            self._log_deferral(deliveries, error)
-            await self._retry_queue.add(connection, deliveries, describe_exception(error))
+            await self._retry_queue.add(connection, deliveries, self._report_failure(deliveries, error))
             return self._retry_queue.wake
 
     async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
@@ -313,12 +311,15 @@ class Consumer:
 
         return after_commit
 
-    def _log_deferral(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> None:
+    def _report_failure(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> str:
+        """Log a failed batch, and return the error to store with each of its events."""
         subjects = sorted({delivery.subject for delivery in deliveries})
         extra = {"group": self._group, "messages": len(deliveries), "subjects": subjects, "error": repr(error)}
         log.info("consumer deferred a failed batch", extra=extra)
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
+        # The text may quote any of the events, and an erasure finds it only beside that event.
+        return describe_exception(error) if len(deliveries) == 1 else f"{type(error).__name__} in a batch"
 
     async def _defer(self, batch: _Batch, error: str, interruptions: int = 0) -> None:
         """Mark failed messages as consumed and add them to the retry queue, in a new database transaction.

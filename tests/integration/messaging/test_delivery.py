@@ -230,6 +230,16 @@ async def test_a_batch_that_cannot_be_applied_or_deferred_is_read_again(harness:
     assert await harness.effects() == ids(numbered_events(4))
 
 
+async def test_the_error_of_a_batch_is_not_copied_to_other_subjects(harness: MessagingHarness) -> None:
+    """An erasure of one subject would not find its data in the error of another."""
+    harness.poison.add("of-ada")
+    await harness.send(("of-ada", "ada"), *((f"e{number}", f"bob{number}") for number in range(8)))
+    await harness.publish()
+    await harness.consumers[HOTELS_GROUP].step(0.01)
+    errors = [error for (error,) in await harness.rows("SELECT error FROM dockyard.jobs WHERE key <> 'ada'")]
+    assert errors and not any("of-ada" in error for error in errors)
+
+
 async def test_a_new_consumer_resumes_after_a_crash_mid_batch(harness: MessagingHarness) -> None:
     reached = asyncio.Event()
 
