@@ -275,6 +275,6 @@ def test_two_instances_run_side_by_side(docker: DockerCli, tmp_path: Path) -> No
             assert [(summary["finished"], summary["unexpected_outcomes"]) for summary in summaries] == [(ORDERS, [])]
             # Its own orders, plus a few that check whether prices have been replicated, but none of the other instance.
             assert ORDERS <= project.run_cli("audit")["checked"]["orders"] < 2 * ORDERS
-            # PostgreSQL's peak includes the page cache of every file that it wrote. Use its current memory without it.
+            # PostgreSQL's peak includes the page cache of each file it wrote. Use its current memory without the cache.
             memory = project.peak_memory_mib() | {"postgres": project.memory_without_cache_mib("postgres")}
             assert memory.pop("gateway") < 128 and memory.pop("cart") < 128 and sum(memory.values()) < 1024

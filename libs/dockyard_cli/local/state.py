@@ -17,7 +17,7 @@ from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.system import System
 
-# Give a new field a default. Raise the format if a field changes its meaning, or an initial migration changes.
+# Give a new field a default. If a field must change its meaning, raise the format and upgrade the older one.
 FORMAT_VERSION = 6
 
 # The ports of each node of a PostgreSQL cluster, by purpose.
