@@ -1,4 +1,8 @@
-"""The execution of a service's choreography rules: from delivered events to commands, and from outcomes to events."""
+"""A choreographed saga's reactions: an event triggers an action, and the action's outcome becomes the next event.
+
+`RuleRunner._execute` runs the action or compensation that an event's rule names. `_publish_outcome` adds the next event
+to the transaction that records the outcome. See docs/patterns/choreography.md.
+"""
 
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
@@ -37,20 +41,27 @@ from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
 from dockyard.transaction import Transaction
 
-# The records of an unfinished choreography are kept, so it never needs to compensate a step without one.
-SELECT_FOREIGN_STEPS = text(
-    f"""
-    SELECT id FROM unnest(:ids, :steps) AS wanted (id, name)
-      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, name, 'do', 'do')
-     WHERE coalesce(NOT is_choreographed, {may_be_purged_sql("id")})
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("ids", "steps"))
-
 log = get_logger(__name__)
 
 
-class CompensationRejectedError(Exception):
-    """An error that turns an event into a dead letter, because the action that it should compensate stays in effect."""
+def _publish_outcome(rule: Rule, tx: Transaction, event: object, outcome: Any) -> None:
+    """Publish the rule's event for a result or a rejection. Raise any other error, so that the event is retried."""
+    if not isinstance(outcome, Exception):
+        publish: Any = rule.on_success
+    elif isinstance(outcome, PendingError) and isinstance(rule, ActionRule):
+        publish = rule.on_pending
+    elif not isinstance(outcome, RejectedError):
+        raise outcome
+    elif not isinstance(rule, ActionRule):
+        raise CompensationRejectedError(f"{tx.id}: compensating {rule.action.name} was rejected: {outcome.message}")
+    else:
+        # An expired command may be a duplicate of one that succeeded, and a rejection event would compensate its saga.
+        publish = None if isinstance(outcome, TransactionExpiredError) else rule.on_rejection
+        if publish is None:
+            extra = {"transaction_id": tx.id, "action": rule.action.name, "code": outcome.code}
+            log.warning("choreography: an action was rejected, and no event reports it", extra=extra)
+    if publish is not None:
+        tx.publish(publish.topic, publish.build(tx, event, outcome))
 
 
 class RuleRunner:
@@ -71,6 +82,30 @@ class RuleRunner:
             rule.topic.require_types_by_publisher()
         self._rules = {_trigger_name(rule.topic, rule.on): rule for rule in rules}
         self._coordinator = coordinator
+
+    async def _execute(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
+        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
+        triggers: dict[ActionCommand, tuple[Rule, ReceivedEvent]] = {}
+        for received in batch:
+            rule = self._find_rule(topic, received.event)
+            if not isinstance(rule, ActionRule):
+                received.delivery.span.set_attribute(names.COMPENSATION, True)
+            try:
+                if not _has_expired(rule, received):
+                    triggers[self._build_command(rule, received)] = rule, received
+            except (InvalidRequestError, RejectedError) as error:
+                _report_outcome(rule, received, await self._store_rejection(rule, received, error))
+        outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
+        deferred = {}
+        for (command, (rule, received)), outcome in zip(triggers.items(), outcomes, strict=True):
+            if isinstance(outcome, Pending):
+                cause = _trigger_name(topic, rule.on)
+                deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
+            elif isinstance(outcome, InvalidRequestError):
+                _report_outcome(rule, received, await self._store_rejection(rule, received, outcome, command))
+            else:
+                _report_outcome(rule, received, outcome)
+        await store_deferred(unit.connection, deferred)
 
     def create_subscriptions(self, has_group_commit: Callable[[str], bool]) -> list[Subscription]:
         """Return one subscription per topic. Its events share transactions if all its actions have group commit."""
@@ -121,30 +156,6 @@ class RuleRunner:
         values = {"ids": [received.tx.id for received in batch], "steps": steps}
         return set((await unit.connection.execute(SELECT_FOREIGN_STEPS, values)).column())
 
-    async def _execute(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
-        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
-        triggers: dict[ActionCommand, tuple[Rule, ReceivedEvent]] = {}
-        for received in batch:
-            rule = self._find_rule(topic, received.event)
-            if not isinstance(rule, ActionRule):
-                received.delivery.span.set_attribute(names.COMPENSATION, True)
-            try:
-                if not _has_expired(rule, received):
-                    triggers[self._build_command(rule, received)] = rule, received
-            except (InvalidRequestError, RejectedError) as error:
-                _report_outcome(rule, received, await self._store_rejection(rule, received, error))
-        outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
-        deferred = {}
-        for (command, (rule, received)), outcome in zip(triggers.items(), outcomes, strict=True):
-            if isinstance(outcome, Pending):
-                cause = _trigger_name(topic, rule.on)
-                deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
-            elif isinstance(outcome, InvalidRequestError):
-                _report_outcome(rule, received, await self._store_rejection(rule, received, outcome, command))
-            else:
-                _report_outcome(rule, received, outcome)
-        await store_deferred(unit.connection, deferred)
-
     async def _store_rejection(
         self, rule: Rule, received: ReceivedEvent, error: DockyardError, command: ActionCommand | None = None
     ) -> Any:
@@ -189,6 +200,20 @@ class RuleRunner:
                 _publish_outcome(rule, tx, rule.topic.codec(rule.on).receive(data), outcome)
 
 
+class CompensationRejectedError(Exception):
+    """An error that turns an event into a dead letter, because the action that it should compensate stays in effect."""
+
+
+# The records of an unfinished choreography are kept, so it never needs to compensate a step without one.
+SELECT_FOREIGN_STEPS = text(
+    f"""
+    SELECT id FROM unnest(:ids, :steps) AS wanted (id, name)
+      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, name, 'do', 'do')
+     WHERE coalesce(NOT is_choreographed, {may_be_purged_sql("id")})
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("ids", "steps"))
+
+
 def _trigger_name(topic: Topic, event_type: type) -> str:
     return f"{topic.name}:{topic.codec(event_type).name}"
 
@@ -215,23 +240,3 @@ def _report_outcome(rule: Rule, received: ReceivedEvent, outcome: Any) -> None:
     _publish_outcome(rule, received.tx, received.event, outcome)
     if isinstance(outcome, RejectedError):
         received.tx.after_commit(partial(record_error, received.delivery.span, outcome))
-
-
-def _publish_outcome(rule: Rule, tx: Transaction, event: object, outcome: Any) -> None:
-    """Publish the rule's event for a result or a rejection. Raise any other error, so that the event is retried."""
-    if not isinstance(outcome, Exception):
-        publish: Any = rule.on_success
-    elif isinstance(outcome, PendingError) and isinstance(rule, ActionRule):
-        publish = rule.on_pending
-    elif not isinstance(outcome, RejectedError):
-        raise outcome
-    elif not isinstance(rule, ActionRule):
-        raise CompensationRejectedError(f"{tx.id}: compensating {rule.action.name} was rejected: {outcome.message}")
-    else:
-        # An expired command may be a duplicate of one that succeeded, and a rejection event would compensate its saga.
-        publish = None if isinstance(outcome, TransactionExpiredError) else rule.on_rejection
-        if publish is None:
-            extra = {"transaction_id": tx.id, "action": rule.action.name, "code": outcome.code}
-            log.warning("choreography: an action was rejected, and no event reports it", extra=extra)
-    if publish is not None:
-        tx.publish(publish.topic, publish.build(tx, event, outcome))

@@ -6,6 +6,8 @@ starts, because a new version may contain a fix. A stream that keeps killing the
 projection is rebuilt. See docs/patterns/cqrs.md.
 """
 
+from __future__ import annotations
+
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
@@ -27,69 +29,13 @@ from dockyard.telemetry.logs import get_logger
 
 # One transaction applies at most this many events.
 BATCH_SIZE_MAX = 500
-# A quarantined stream is retried without a limit.
-RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=3600.0)
-# Maximum number of quarantined streams retried in one transaction.
-RETRY_BATCH_SIZE_MAX = 20
-REASON_LENGTH_MAX = 500
-# The SQLSTATE classes that show a mismatch between the code and the database, which no single event causes.
-SCHEMA_SQLSTATES = ("0A", "3F", "42")
-# Makes a deferred constraint fail in the savepoint of the stream that violates it, and not at the commit.
-CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED"
-
-log = get_logger(__name__)
-
-# In these statements, `{prefix}` selects the live checkpoint and quarantine, or a rebuild's copies of them.
-INSERT_CHECKPOINT = "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
-# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
-# `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
-STATE_SQL = """
-    SELECT sequence, count, seconds, is_due
-      FROM {prefix}projections AS checkpoint CROSS JOIN LATERAL (
-            SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
-                   coalesce(min(retry_at) <= now(), false) AS is_due
-              FROM {prefix}quarantined_streams WHERE projection = checkpoint.name) AS quarantine
-     WHERE name = :name
-"""
-LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
-SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
-# Also returns those of the given streams that are quarantined.
-ADVANCE_CHECKPOINT = """
-    UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
-    RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
-                     WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
-"""
-QUARANTINE_STREAM = """
-    INSERT INTO {prefix}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
-    VALUES (:name, :stream_id, :reason, :from_position, now() + make_interval(secs => :delay_seconds))
-    ON CONFLICT (projection, stream_id) DO UPDATE
-       SET reason = excluded.reason, attempts = earlier.attempts + 1, retry_at = excluded.retry_at
-"""
-SELECT_DUE = """
-    SELECT stream_id, from_position, attempts FROM {prefix}quarantined_streams
-     WHERE projection = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit
-"""
-MARK_ALL_DUE = "UPDATE {prefix}quarantined_streams SET retry_at = now() WHERE projection = :name"
-RELEASE_STREAM = "DELETE FROM {prefix}quarantined_streams WHERE projection = :name AND stream_id = :stream_id"
+# Selects the live checkpoint and quarantine. A rebuild has copies of them under another prefix.
 LIVE_PREFIX = "dockyard."
 
 # Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
 ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]
 
-
-@dataclass(frozen=True, slots=True)
-class QuarantineStats:
-    """Statistics on the event streams that a projection has quarantined because it could not apply them.
-
-    Attributes:
-        count: Number of quarantined streams.
-        oldest_age_seconds: Time since the earliest of them was quarantined.
-        is_due: True if at least one stream is due for a retry.
-    """
-
-    count: int = 0
-    oldest_age_seconds: float = 0.0
-    is_due: bool = False
+log = get_logger(__name__)
 
 
 class ProjectionUpdater:
@@ -120,16 +66,43 @@ class ProjectionUpdater:
         # The errors of streams whose handler has ended its transaction, as a timeout does. The next one records them.
         self._unrecorded: dict[str, Exception] = {}
 
-    async def load_state(self) -> tuple[EventPage, QuarantineStats]:
-        """Return the read model's event position and statistics on its failed streams, without applying events.
+    async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
+        """Read the events after the checkpoint, move it, and apply them. One transaction does all, or nothing."""
+        position, quarantine = await self._lock_checkpoint(connection)
+        page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
+        if page.reached <= position:
+            return page, quarantine
+        # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
+        stream_ids = [event.stream_id for event in page.events]
+        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
+        quarantined = set(await connection.scalar(self._statement(ADVANCE_CHECKPOINT), params))
+        events = [
+            event
+            for event in page.events
+            if event.stream_type in self._stream_types and event.stream_id not in quarantined
+        ]
+        if events:
+            await apply(connection, events)
+        return page, quarantine
 
-        The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
-        """
-        async with self._database.read() as connection:
-            ((newest, position, *quarantine),) = await connection.execute(
-                self._statement(SELECT_STATE), {"name": self._name}
-            )
-        return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
+    async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
+        async with self._database.transaction() as connection:
+            advanced = await self._advance_in(connection, apply)
+            if advanced[0].events:
+                failpoint(f"projection.before-commit:{self._name}")
+        if advanced[0].events:
+            failpoint(f"projection.after-commit:{self._name}")
+        # The errors from a retry of quarantined streams are left for the next retry.
+        for event in advanced[0].events:
+            self._unrecorded.pop(event.stream_id, None)
+        return advanced
+
+    async def _lock_checkpoint(self, connection: Connection) -> tuple[int, QuarantineStats]:
+        if self._is_first_batch:
+            await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
+            await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
+        ((position, *quarantine),) = await connection.execute(self._statement(LOCK_STATE), {"name": self._name})
+        return position, QuarantineStats(*quarantine)
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
         """Apply the next batch of events to the read model, then retry the event streams that failed earlier, if due.
@@ -157,42 +130,16 @@ class ProjectionUpdater:
         page, _ = await self._advance_in(connection, self._apply_per_stream)
         return page
 
-    async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
-        async with self._database.transaction() as connection:
-            advanced = await self._advance_in(connection, apply)
-            if advanced[0].events:
-                failpoint(f"projection.before-commit:{self._name}")
-        if advanced[0].events:
-            failpoint(f"projection.after-commit:{self._name}")
-        # The errors from a retry of quarantined streams are left for the next retry.
-        for event in advanced[0].events:
-            self._unrecorded.pop(event.stream_id, None)
-        return advanced
+    async def load_state(self) -> tuple[EventPage, QuarantineStats]:
+        """Return the read model's event position and statistics on its failed streams, without applying events.
 
-    async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
-        position, quarantine = await self._lock_checkpoint(connection)
-        page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
-        if page.reached <= position:
-            return page, quarantine
-        # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
-        stream_ids = [event.stream_id for event in page.events]
-        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
-        quarantined = set(await connection.scalar(self._statement(ADVANCE_CHECKPOINT), params))
-        events = [
-            event
-            for event in page.events
-            if event.stream_type in self._stream_types and event.stream_id not in quarantined
-        ]
-        if events:
-            await apply(connection, events)
-        return page, quarantine
-
-    async def _lock_checkpoint(self, connection: Connection) -> tuple[int, QuarantineStats]:
-        if self._is_first_batch:
-            await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
-            await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
-        ((position, *quarantine),) = await connection.execute(self._statement(LOCK_STATE), {"name": self._name})
-        return position, QuarantineStats(*quarantine)
+        The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
+        """
+        async with self._database.read() as connection:
+            ((newest, position, *quarantine),) = await connection.execute(
+                self._statement(SELECT_STATE), {"name": self._name}
+            )
+        return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         """Apply events in their global order, and quarantine each stream from the point at which it fails."""
@@ -260,6 +207,65 @@ class ProjectionUpdater:
                 raise
             return error
         return None
+
+
+@dataclass(frozen=True, slots=True)
+class QuarantineStats:
+    """Statistics on the event streams that a projection has quarantined because it could not apply them.
+
+    Attributes:
+        count: Number of quarantined streams.
+        oldest_age_seconds: Time since the earliest of them was quarantined.
+        is_due: True if at least one stream is due for a retry.
+    """
+
+    count: int = 0
+    oldest_age_seconds: float = 0.0
+    is_due: bool = False
+
+
+# A quarantined stream is retried without a limit.
+RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=3600.0)
+# Maximum number of quarantined streams retried in one transaction.
+RETRY_BATCH_SIZE_MAX = 20
+REASON_LENGTH_MAX = 500
+# The SQLSTATE classes that show a mismatch between the code and the database, which no single event causes.
+SCHEMA_SQLSTATES = ("0A", "3F", "42")
+# Makes a deferred constraint fail in the savepoint of the stream that violates it, and not at the commit.
+CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED"
+
+# In these statements, `{prefix}` selects the live checkpoint and quarantine, or a rebuild's copies of them.
+INSERT_CHECKPOINT = "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
+# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
+# `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
+STATE_SQL = """
+    SELECT sequence, count, seconds, is_due
+      FROM {prefix}projections AS checkpoint CROSS JOIN LATERAL (
+            SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
+                   coalesce(min(retry_at) <= now(), false) AS is_due
+              FROM {prefix}quarantined_streams WHERE projection = checkpoint.name) AS quarantine
+     WHERE name = :name
+"""
+LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
+SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
+# Also returns those of the given streams that are quarantined.
+ADVANCE_CHECKPOINT = """
+    UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
+    RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
+                     WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
+"""
+QUARANTINE_STREAM = """
+    INSERT INTO {prefix}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
+    VALUES (:name, :stream_id, :reason, :from_position, now() + make_interval(secs => :delay_seconds))
+    ON CONFLICT (projection, stream_id) DO UPDATE
+       SET reason = excluded.reason, attempts = earlier.attempts + 1, retry_at = excluded.retry_at
+"""
+SELECT_DUE = """
+    SELECT stream_id, from_position, attempts FROM {prefix}quarantined_streams
+     WHERE projection = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit
+"""
+MARK_ALL_DUE = "UPDATE {prefix}quarantined_streams SET retry_at = now() WHERE projection = :name"
+RELEASE_STREAM = "DELETE FROM {prefix}quarantined_streams WHERE projection = :name AND stream_id = :stream_id"
 
 
 @cache

@@ -5,6 +5,8 @@ control). Projections read all streams in one global order that never skips a co
 See docs/patterns/event-sourcing.md.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -17,9 +19,9 @@ from dockyard.db.connection import Connection
 from dockyard.eventsourcing.position import SELECT_LAST_POSITION, SELECT_WATERMARK
 from dockyard.personal_data import PersonalValue
 
-# Advances each stream from its expected version and inserts its events. A stream at another version gets no events and
-# is omitted from the result. Streams are locked in ID order to prevent deadlocks. An event gets its position while its
-# stream is locked, so positions increase with versions.
+# Appends to each stream only if it has the expected version: a new stream is `opened`, an existing one is `moved` to
+# its next version, and only these `winners` get their events `added`. Streams are locked in ID order to prevent
+# deadlocks. An event gets its position while its stream is locked, so positions increase with versions.
 _APPEND = """
     WITH requested AS (
         SELECT * FROM unnest(:stream_ids, :expected, :counts) AS requested (stream_id, expected, count)
@@ -52,130 +54,6 @@ _APPEND = """
     ){}
     SELECT stream_id, max(sequence) FROM added GROUP BY stream_id
 """
-_INSERT_PERSONAL_DATA = """, personal AS (
-        INSERT INTO dockyard.personal_data (sequence, subject, path, value)
-        SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path)), value
-          FROM jsonb_to_recordset(CAST(:personal AS text)::jsonb)
-               AS new (stream_id text, version int, subject text, path jsonb, value jsonb)
-          JOIN added USING (stream_id, version)
-    )"""
-_APPEND_PARAMS = (
-    bindparam("stream_type", type_=Text),
-    *text_arrays("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
-    *integer_arrays("expected", "counts", "versions", "schema_versions"),
-    *timestamp_arrays("recorded_at"),
-)
-APPEND = text(_APPEND.format("")).bindparams(*_APPEND_PARAMS)
-APPEND_WITH_PERSONAL_DATA = text(_APPEND.format(_INSERT_PERSONAL_DATA)).bindparams(*_APPEND_PARAMS)
-
-# The fields of `StoredEvent`.
-_COLUMNS = """
-    sequence, stream_id, events.version, type, dockyard.with_personal_data(sequence, data)::text, traceparent,
-    recorded_at, stream_type, schema_version
-"""
-
-# Selects complete streams, oldest event first.
-LOAD = text(
-    f"SELECT {_COLUMNS} FROM dockyard.events"  # noqa: S608
-    " WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type ORDER BY sequence"
-).bindparams(*text_arrays("stream_ids"))
-
-# Selects the events of one stream between two versions, oldest first.
-LOAD_VERSIONS = text(
-    f"""
-    SELECT {_COLUMNS} FROM dockyard.events
-     WHERE stream_id = :stream_id AND stream_type = :stream_type AND version > :after AND version <= :last
-     ORDER BY version
-    """  # noqa: S608  (constants)
-)
-
-# Selects each stream from its snapshot onwards. The snapshot's state comes with the last event that it includes.
-LOAD_FROM_SNAPSHOTS = text(
-    f"""
-    SELECT tail.*, CASE WHEN tail.version = snapshots.version THEN snapshots.state::text END
-      FROM unnest(:stream_ids) AS wanted (id)
-      LEFT JOIN dockyard.snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
-     CROSS JOIN LATERAL (
-           SELECT {_COLUMNS} FROM dockyard.events
-            WHERE stream_id = id AND stream_type = :stream_type AND events.version >= coalesce(snapshots.version, 0)
-           ) AS tail
-     ORDER BY sequence
-    """  # noqa: S608  (constants)
-).bindparams(*text_arrays("stream_ids"))
-SAVE_SNAPSHOTS = text(
-    """
-    INSERT INTO dockyard.snapshots (stream_id, stream_type, version, schema, state)
-    SELECT stream_id, :stream_type, version, :schema, state::json
-      FROM unnest(:stream_ids, :versions, :states) AS new (stream_id, version, state)
-    ON CONFLICT (stream_id, stream_type) DO UPDATE
-       SET version = excluded.version, schema = excluded.schema, state = excluded.state
-    """
-).bindparams(*text_arrays("stream_ids", "states"), *integer_arrays("versions"))
-
-# Selects the events between two positions, in order. `settled` must be a watermark read by an earlier statement.
-READ_BETWEEN = text(
-    f"SELECT {_COLUMNS} FROM dockyard.events"  # noqa: S608
-    " WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit"
-)
-
-
-class NewEvent(msgspec.Struct, frozen=True):
-    """An event to append to the event store, with its type name, JSON payload, time and trace context.
-
-    `personal` has the values that are stored next to the event, so that they can be erased. They are null in `data`.
-    """
-
-    type: str
-    data: bytes
-    recorded_at: datetime
-    traceparent: str = ""
-    schema_version: int = 1
-    personal: Sequence[PersonalValue] = ()
-
-
-class AppendRequest(msgspec.Struct, frozen=True):
-    """A request to append events to one event store stream if it is at `expected_version` (0 for a new stream)."""
-
-    stream_id: str
-    expected_version: int
-    events: Sequence[NewEvent]
-
-
-class Snapshot(msgspec.Struct, frozen=True):
-    """The JSON state of an aggregate after the event with `version`."""
-
-    version: int
-    state: str
-
-
-class StoredEvent(msgspec.Struct, frozen=True):
-    """A row of the event store, with its global `position` and its `version` within its stream."""
-
-    position: int
-    stream_id: str
-    version: int
-    type: str
-    data: str
-    traceparent: str
-    recorded_at: datetime
-    stream_type: str
-    schema_version: int
-
-
-class EventPage(msgspec.Struct, frozen=True):
-    """A batch of consecutive events from the event store, with the positions that show the reader's progress.
-
-    Attributes:
-        events: All events after the requested position and up to `reached`, in order.
-        reached: The position from which to continue reading.
-        settled: The watermark. No new event can appear at or below it.
-        newest: The last allocated position. Events above `settled` may still be uncommitted.
-    """
-
-    events: Sequence[StoredEvent]
-    reached: int
-    settled: int
-    newest: int
 
 
 class PostgresEventStore:
@@ -254,6 +132,133 @@ class PostgresEventStore:
     async def get_last_position(self) -> int:
         """Return the last position allocated in the event store, even if its event is not yet committed."""
         return int(await self._connection.scalar(SELECT_LAST_POSITION) or 0)
+
+
+class NewEvent(msgspec.Struct, frozen=True):
+    """An event to append to the event store, with its type name, JSON payload, time and trace context.
+
+    `personal` has the values that are stored next to the event, so that they can be erased. They are null in `data`.
+    """
+
+    type: str
+    data: bytes
+    recorded_at: datetime
+    traceparent: str = ""
+    schema_version: int = 1
+    personal: Sequence[PersonalValue] = ()
+
+
+class AppendRequest(msgspec.Struct, frozen=True):
+    """A request to append events to one event store stream if it is at `expected_version` (0 for a new stream)."""
+
+    stream_id: str
+    expected_version: int
+    events: Sequence[NewEvent]
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    """The JSON state of an aggregate after the event with `version`."""
+
+    version: int
+    state: str
+
+
+class StoredEvent(msgspec.Struct, frozen=True):
+    """A row of the event store, with its global `position` and its `version` within its stream."""
+
+    position: int
+    stream_id: str
+    version: int
+    type: str
+    data: str
+    traceparent: str
+    recorded_at: datetime
+    stream_type: str
+    schema_version: int
+
+
+class EventPage(msgspec.Struct, frozen=True):
+    """A batch of consecutive events from the event store, with the positions that show the reader's progress.
+
+    Attributes:
+        events: All events after the requested position and up to `reached`, in order.
+        reached: The position from which to continue reading.
+        settled: The watermark. No new event can appear at or below it.
+        newest: The last allocated position. Events above `settled` may still be uncommitted.
+    """
+
+    events: Sequence[StoredEvent]
+    reached: int
+    settled: int
+    newest: int
+
+
+# Fills the `{}` of `_APPEND` if an event has personal data.
+_INSERT_PERSONAL_DATA = """, personal AS (
+        INSERT INTO dockyard.personal_data (sequence, subject, path, value)
+        SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path)), value
+          FROM jsonb_to_recordset(CAST(:personal AS text)::jsonb)
+               AS new (stream_id text, version int, subject text, path jsonb, value jsonb)
+          JOIN added USING (stream_id, version)
+    )"""
+_APPEND_PARAMS = (
+    bindparam("stream_type", type_=Text),
+    *text_arrays("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
+    *integer_arrays("expected", "counts", "versions", "schema_versions"),
+    *timestamp_arrays("recorded_at"),
+)
+APPEND = text(_APPEND.format("")).bindparams(*_APPEND_PARAMS)
+APPEND_WITH_PERSONAL_DATA = text(_APPEND.format(_INSERT_PERSONAL_DATA)).bindparams(*_APPEND_PARAMS)
+
+# The fields of `StoredEvent`.
+_COLUMNS = """
+    sequence, stream_id, events.version, type, dockyard.with_personal_data(sequence, data)::text, traceparent,
+    recorded_at, stream_type, schema_version
+"""
+
+# Selects complete streams, oldest event first.
+LOAD = text(
+    f"SELECT {_COLUMNS} FROM dockyard.events"  # noqa: S608
+    " WHERE stream_id = ANY(:stream_ids) AND stream_type = :stream_type ORDER BY sequence"
+).bindparams(*text_arrays("stream_ids"))
+
+# Selects the events of one stream between two versions, oldest first.
+LOAD_VERSIONS = text(
+    f"""
+    SELECT {_COLUMNS} FROM dockyard.events
+     WHERE stream_id = :stream_id AND stream_type = :stream_type AND version > :after AND version <= :last
+     ORDER BY version
+    """  # noqa: S608  (constants)
+)
+
+# Selects each stream from its snapshot onwards. The snapshot's state comes with the last event that it includes.
+LOAD_FROM_SNAPSHOTS = text(
+    f"""
+    SELECT tail.*, CASE WHEN tail.version = snapshots.version THEN snapshots.state::text END
+      FROM unnest(:stream_ids) AS wanted (id)
+      LEFT JOIN dockyard.snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
+     CROSS JOIN LATERAL (
+           SELECT {_COLUMNS} FROM dockyard.events
+            WHERE stream_id = id AND stream_type = :stream_type AND events.version >= coalesce(snapshots.version, 0)
+           ) AS tail
+     ORDER BY sequence
+    """  # noqa: S608  (constants)
+).bindparams(*text_arrays("stream_ids"))
+SAVE_SNAPSHOTS = text(
+    """
+    INSERT INTO dockyard.snapshots (stream_id, stream_type, version, schema, state)
+    SELECT stream_id, :stream_type, version, :schema, state::json
+      FROM unnest(:stream_ids, :versions, :states) AS new (stream_id, version, state)
+    ON CONFLICT (stream_id, stream_type) DO UPDATE
+       SET version = excluded.version, schema = excluded.schema, state = excluded.state
+    """
+).bindparams(*text_arrays("stream_ids", "states"), *integer_arrays("versions"))
+
+# Selects the events between two positions, in order. `settled` must be a watermark read by an earlier statement.
+READ_BETWEEN = text(
+    f"SELECT {_COLUMNS} FROM dockyard.events"  # noqa: S608
+    " WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit"
+)
 
 
 def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:

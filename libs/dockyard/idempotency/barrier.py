@@ -11,6 +11,8 @@ Rows of distributed transactions that ended long ago are purged. No new action s
 compensation for it relies on the service's own records. See docs/patterns/idempotency.md and docs/guarantees.md.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Protocol
@@ -20,6 +22,87 @@ import msgspec
 from dockyard.execution_mode import ExecutionMode
 from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.validation import KEYWORD, TRANSACTION_ID
+
+
+def evaluate_claim(
+    request: BarrierClaimRequest,
+    inserted: bool,
+    do_inserted: bool,
+    own_row: BarrierRow | None,
+    do_row: BarrierRow | None,
+    *,
+    may_be_purged: bool = False,
+) -> BarrierVerdict:
+    """Classify a command, for example as new, duplicate or already compensated, from its idempotency records.
+
+    Args:
+        request: The command's key and fingerprint, which are compared with the stored rows.
+        inserted: True if this database transaction inserted the request's row.
+        do_inserted: For a compensation, true if this database transaction inserted the row of its action.
+        own_row: The request's row, if it already existed.
+        do_row: For a compensation, the row of its action, if it already existed.
+        may_be_purged: For an inserted row, true if earlier rows of its distributed transaction may have been purged.
+    """
+    if request.key.operation is Operation.UNDO:
+        return _evaluate_undo(request, inserted, do_inserted, own_row, do_row, may_be_purged=may_be_purged)
+    return _evaluate_do(request, inserted, own_row, may_be_purged=may_be_purged)
+
+
+def _evaluate_do(
+    request: BarrierClaimRequest, inserted: bool, own_row: BarrierRow | None, *, may_be_purged: bool
+) -> BarrierVerdict:
+    """Classify an action or a confirm: it runs if it has inserted its key, and a duplicate gets the stored result."""
+    if inserted:
+        return (
+            ExpiredTransactionVerdict()
+            if may_be_purged and request.key.operation is Operation.DO
+            else FirstAttemptVerdict()
+        )
+    assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
+    if own_row.inserted_by is Operation.UNDO:
+        # Below the purge watermark, this row may have replaced the purged row of an action that did run.
+        return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()
+    if not is_retry(request, own_row):
+        return KeyReusedVerdict()
+    return InProgressVerdict() if own_row.result is None else DuplicateVerdict(own_row.result)
+
+
+def _evaluate_undo(
+    request: BarrierClaimRequest,
+    inserted: bool,
+    do_inserted: bool,
+    own_row: BarrierRow | None,
+    do_row: BarrierRow | None,
+    *,
+    may_be_purged: bool,
+) -> BarrierVerdict:
+    """Classify a compensation: it runs once, and has nothing to undo if it has arrived before its action."""
+    if not inserted:
+        assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
+        if not is_retry(request, own_row):
+            return KeyReusedVerdict()
+        if own_row.result is not None:
+            return DuplicateVerdict(own_row.result)
+        may_be_purged = own_row.may_be_purged
+    may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)
+    if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
+        return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()
+    assert do_row is not None, f"the barrier row of the action of {request.key} was neither inserted nor found"
+    return (
+        FirstAttemptVerdict(do_row.result)
+        if inserted and do_row.result is not None
+        else InProgressVerdict(do_row.result)
+    )
+
+
+def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:
+    """Return whether a request repeats the one that has claimed its key, and does not reuse the key for another."""
+    if request.key.operation is not Operation.DO:  # A participant ends a hold without knowing all about its request.
+        return request.fingerprint.matches(row.fingerprint)
+    if request.is_saga_step and not row.is_choreographed:  # Any participant's event can make a rule claim the key.
+        return (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
+    return request.mode is row.mode and request.fingerprint.matches(row.fingerprint)
+
 
 # Separates the idempotency records of sagas' local steps from those of the service's own actions and commands.
 LOCAL_STEP_PREFIX = "saga:"
@@ -180,87 +263,9 @@ def check_key(key: BarrierKey) -> BarrierKey:
     return key
 
 
-def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:
-    """Return whether a request repeats the one that has claimed its key, and does not reuse the key for another."""
-    if request.key.operation is not Operation.DO:  # A participant ends a hold without knowing all about its request.
-        return request.fingerprint.matches(row.fingerprint)
-    if request.is_saga_step and not row.is_choreographed:  # Any participant's event can make a rule claim the key.
-        return (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
-    return request.mode is row.mode and request.fingerprint.matches(row.fingerprint)
-
-
 def do_key(key: BarrierKey) -> BarrierKey:
     """Return the idempotency key of the original action (do), given the key of its compensation or confirm."""
     return BarrierKey(key.transaction_id, key.step, Operation.DO)
-
-
-def evaluate_claim(
-    request: BarrierClaimRequest,
-    inserted: bool,
-    do_inserted: bool,
-    own_row: BarrierRow | None,
-    do_row: BarrierRow | None,
-    *,
-    may_be_purged: bool = False,
-) -> BarrierVerdict:
-    """Classify a command, for example as new, duplicate or already compensated, from its idempotency records.
-
-    Args:
-        request: The command's key and fingerprint, which are compared with the stored rows.
-        inserted: True if this database transaction inserted the request's row.
-        do_inserted: For a compensation, true if this database transaction inserted the row of its action.
-        own_row: The request's row, if it already existed.
-        do_row: For a compensation, the row of its action, if it already existed.
-        may_be_purged: For an inserted row, true if earlier rows of its distributed transaction may have been purged.
-    """
-    if request.key.operation is Operation.UNDO:
-        return _evaluate_undo(request, inserted, do_inserted, own_row, do_row, may_be_purged=may_be_purged)
-    return _evaluate_do(request, inserted, own_row, may_be_purged=may_be_purged)
-
-
-def _evaluate_do(
-    request: BarrierClaimRequest, inserted: bool, own_row: BarrierRow | None, *, may_be_purged: bool
-) -> BarrierVerdict:
-    if inserted:
-        return (
-            ExpiredTransactionVerdict()
-            if may_be_purged and request.key.operation is Operation.DO
-            else FirstAttemptVerdict()
-        )
-    assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
-    if own_row.inserted_by is Operation.UNDO:
-        # Below the purge watermark, this row may have replaced the purged row of an action that did run.
-        return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()
-    if not is_retry(request, own_row):
-        return KeyReusedVerdict()
-    return InProgressVerdict() if own_row.result is None else DuplicateVerdict(own_row.result)
-
-
-def _evaluate_undo(
-    request: BarrierClaimRequest,
-    inserted: bool,
-    do_inserted: bool,
-    own_row: BarrierRow | None,
-    do_row: BarrierRow | None,
-    *,
-    may_be_purged: bool,
-) -> BarrierVerdict:
-    if not inserted:
-        assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
-        if not is_retry(request, own_row):
-            return KeyReusedVerdict()
-        if own_row.result is not None:
-            return DuplicateVerdict(own_row.result)
-        may_be_purged = own_row.may_be_purged
-    may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)
-    if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
-        return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()
-    assert do_row is not None, f"the barrier row of the action of {request.key} was neither inserted nor found"
-    return (
-        FirstAttemptVerdict(do_row.result)
-        if inserted and do_row.result is not None
-        else InProgressVerdict(do_row.result)
-    )
 
 
 def check_batch(requests: Sequence[BarrierClaimRequest]) -> None:

@@ -18,20 +18,62 @@ from dockyard.messaging.relay import OutboxRelay
 from dockyard.messaging.topics import Topic, stream_for
 from dockyard.payloads import check_size
 
-# Inserts the events in the given order, which is the order in which they are published.
-INSERT_EVENTS = text(
-    """
-    INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
-    SELECT stream, event_id, topic, type, source, subject, time, traceparent, data
-      FROM unnest(:streams, :event_ids, :topics, :types, :sources, :subjects, :times, :traceparents, :data)
-           WITH ORDINALITY AS new (stream, event_id, topic, type, source, subject, time, traceparent, data, place)
-     ORDER BY place
-    """
-).bindparams(
-    *text_arrays("streams", "event_ids", "topics", "types", "sources", "subjects", "traceparents"),
-    *timestamp_arrays("times"),
-    *bytea_arrays("data"),
-)
+
+class Publisher:
+    """The writer of a service's events to its outbox, behind `Transaction.publish`. It then wakes the relay."""
+
+    def __init__(self, context: FrameworkContext) -> None:
+        self._context = context
+        self._topics: Collection[Topic] = ()
+        self._relay: OutboxRelay | None = None
+
+    def add(self, unit: UnitOfWork, topic: Topic, event: object, key: str, traceparent: str, *, lazy: bool) -> None:
+        """Buffer an event for the unit's outbox insert. See `Transaction.publish`."""
+        context = self._context
+        if topic not in self._topics:
+            raise ValueError(
+                f"service {context.name!r} cannot publish to topic {topic.name!r}; "
+                "declare it with `service.publishes(topic)`"
+            )
+        data = encode_event(topic, event, key)
+        topic.check_publisher(context.name, type(event))
+        envelope = OutgoingEvent(
+            id=context.ids.new("evt"),
+            topic=topic.name,
+            type=topic.codec(type(event)).name,
+            source=f"/services/{context.name}",
+            subject=key,
+            time=context.clock.now(),
+            traceparent=traceparent,
+            data=data,
+        )
+        # Nothing is sent here. The event becomes a row that commits or rolls back with the handler's other writes.
+        unit.defer(_insert_events, envelope)
+        if self._relay is not None:
+            unit.after_commit(self._relay.wake_lazily if lazy else self._relay.wake)
+
+    def start(self, topics: Collection[Topic], broker: BrokerPublisher | None) -> None:
+        """Accept events for the given topics, and start the relay. Without a broker, events stay in the outbox."""
+        context, self._topics = self._context, topics
+        if topics and broker is not None:
+            self._relay = context.safeguards.get(OutboxRelay)(
+                context.database,
+                broker,
+                context.name,
+                list(topics),
+                context.clock,
+                lambda: context.membership.is_leader("relay"),
+            )
+            context.add_task(self._relay.run)
+
+    def wake_relay(self) -> None:
+        """Publish events that were committed outside a unit of work, as by `COMMIT PREPARED`."""
+        if self._relay is not None:
+            self._relay.wake()
+
+
+async def _insert_events(unit: UnitOfWork, events: list[OutgoingEvent]) -> None:
+    await Outbox(unit.connection).add(events)
 
 
 class Outbox:
@@ -54,6 +96,22 @@ class Outbox:
             await self._connection.execute(INSERT_EVENTS, to_insert_params(events))
 
 
+# Inserts the events in the given order, which is the order in which they are published.
+INSERT_EVENTS = text(
+    """
+    INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
+    SELECT stream, event_id, topic, type, source, subject, time, traceparent, data
+      FROM unnest(:streams, :event_ids, :topics, :types, :sources, :subjects, :times, :traceparents, :data)
+           WITH ORDINALITY AS new (stream, event_id, topic, type, source, subject, time, traceparent, data, place)
+     ORDER BY place
+    """
+).bindparams(
+    *text_arrays("streams", "event_ids", "topics", "types", "sources", "subjects", "traceparents"),
+    *timestamp_arrays("times"),
+    *bytea_arrays("data"),
+)
+
+
 def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[object]]:
     """Convert events to the array parameters of the outbox's `INSERT_EVENTS` statement."""
     return {
@@ -69,58 +127,6 @@ def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[o
     }
 
 
-class Publisher:
-    """The writer of a service's events to its outbox, behind `Transaction.publish`. It then wakes the relay."""
-
-    def __init__(self, context: FrameworkContext) -> None:
-        self._context = context
-        self._topics: Collection[Topic] = ()
-        self._relay: OutboxRelay | None = None
-
-    def start(self, topics: Collection[Topic], broker: BrokerPublisher | None) -> None:
-        """Accept events for the given topics, and start the relay. Without a broker, events stay in the outbox."""
-        context, self._topics = self._context, topics
-        if topics and broker is not None:
-            self._relay = context.safeguards.get(OutboxRelay)(
-                context.database,
-                broker,
-                context.name,
-                list(topics),
-                context.clock,
-                lambda: context.membership.is_leader("relay"),
-            )
-            context.add_task(self._relay.run)
-
-    def add(self, unit: UnitOfWork, topic: Topic, event: object, key: str, traceparent: str, *, lazy: bool) -> None:
-        """Buffer an event for the unit's outbox insert. See `Transaction.publish`."""
-        context = self._context
-        if topic not in self._topics:
-            raise ValueError(
-                f"service {context.name!r} cannot publish to topic {topic.name!r}; "
-                "declare it with `service.publishes(topic)`"
-            )
-        data = encode_event(topic, event, key)
-        topic.check_publisher(context.name, type(event))
-        envelope = OutgoingEvent(
-            id=context.ids.new("evt"),
-            topic=topic.name,
-            type=topic.codec(type(event)).name,
-            source=f"/services/{context.name}",
-            subject=key,
-            time=context.clock.now(),
-            traceparent=traceparent,
-            data=data,
-        )
-        unit.defer(_insert_events, envelope)
-        if self._relay is not None:
-            unit.after_commit(self._relay.wake_lazily if lazy else self._relay.wake)
-
-    def wake_relay(self) -> None:
-        """Publish events that were committed outside a unit of work, as by `COMMIT PREPARED`."""
-        if self._relay is not None:
-            self._relay.wake()
-
-
 def encode_event(topic: Topic, event: object, key: str) -> bytes:
     """Check a new event and its key, and return the event's bytes. Raises as `Transaction.publish` does."""
     if not key:
@@ -128,7 +134,3 @@ def encode_event(topic: Topic, event: object, key: str) -> bytes:
     check_key(key, f"an event for topic {topic.name!r}")
     codec = topic.codec(type(event))
     return check_size(codec.encode(event), f"the event {codec.name} with key {key!r}")
-
-
-async def _insert_events(unit: UnitOfWork, events: list[OutgoingEvent]) -> None:
-    await Outbox(unit.connection).add(events)

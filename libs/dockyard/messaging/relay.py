@@ -23,37 +23,6 @@ from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import batch_context, record_error, use_context
 
-# Maximum number of events per stream in one publish request, and the size of their data at which no more are added.
-BATCH_SIZE_MAX = 200
-BATCH_BYTES_MAX = 1024 * 1024
-# Delay after publishing, so that a busy relay sends a few dozen events per batch.
-LINGER_SECONDS = 0.03
-# Delay before non-urgent events are published, so that consumers process several per transaction.
-LAZY_WAKE_DELAY_SECONDS = 0.25
-# How often the relay compares the broker's streams with the outbox to detect data loss. This is also an idle relay's
-# poll interval, so it bounds the delay of events left by a crashed process.
-RECONCILE_INTERVAL_SECONDS = 2.0
-# Delay before the next reconciliation after the broker was found in an unexpected state.
-RECONCILE_RETRY_DELAY_SECONDS = 0.1
-# Backpressure: the maximum number of unread events at the broker, about 600 bytes each. Further events wait in the
-# outbox. The limit is divided among the streams, so a stopped consumer group blocks only the streams that it reads. It
-# also bounds the number of rows that one purge deletes.
-UNREAD_EVENTS_MAX = 100_000
-
-BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"
-declare_failpoints(BEFORE_PUBLISH, AFTER_PUBLISH)
-
-# Numbers newly committed events, then selects the next events of each stream.
-SELECT_NEXT_EVENTS = text(
-    """
-    SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
-      FROM (SELECT *, sum(octet_length(data)) OVER (PARTITION BY stream ORDER BY number) AS total_bytes
-              FROM dockyard.next_outbox_batch(:limit, :streams, :afters, :uptos)) AS next
-     WHERE total_bytes - octet_length(data) < :bytes_max
-     ORDER BY stream, number
-    """
-).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))
-
 
 class OutboxRelay:
     """A background task that publishes the events in one service's outbox table to the message broker.
@@ -95,6 +64,27 @@ class OutboxRelay:
         if published < BATCH_SIZE_MAX:
             await self._wait()
 
+    async def _publish_next(self) -> int:
+        """Read the events that the broker lacks, publish them, and return their count. A failure leaves the rows."""
+        batches = await self._load_next_batches()
+        if not batches:
+            return 0
+        events = [event for _, batch in batches.values() for event in batch]
+        failpoint(BEFORE_PUBLISH)
+        last_numbers = await self._publish(batches)
+        failpoint(AFTER_PUBLISH)
+        published = {stream for stream, (after, batch) in batches.items() if last_numbers[stream] == after + len(batch)}
+        if len(published) < len(batches):
+            # The broker has just lost data, or another client wrote to the stream. Reconcile before continuing.
+            self._streams.last_published.clear()
+        else:
+            self._streams.last_published.update(last_numbers)
+        for stream in published:
+            metrics.EVENTS_PUBLISHED.labels(topic_of(stream)).inc(len(batches[stream][1]))
+        if sum(len(event.data) for event in events) >= BATCH_BYTES_MAX:
+            self.wake()  # A batch may have been cut short.
+        return len(events)
+
     async def step(self) -> int:
         """Publish the next batch of outbox events and return their count, first repairing broker streams if due.
 
@@ -116,26 +106,6 @@ class OutboxRelay:
             published = await self._publish_next()
         self._next_reconcile_at = next_reconcile_at if self._streams.last_published else 0.0
         return published
-
-    async def _publish_next(self) -> int:
-        batches = await self._load_next_batches()
-        if not batches:
-            return 0
-        events = [event for _, batch in batches.values() for event in batch]
-        failpoint(BEFORE_PUBLISH)
-        last_numbers = await self._publish(batches)
-        failpoint(AFTER_PUBLISH)
-        published = {stream for stream, (after, batch) in batches.items() if last_numbers[stream] == after + len(batch)}
-        if len(published) < len(batches):
-            # The broker has just lost data, or another client wrote to the stream. Reconcile before continuing.
-            self._streams.last_published.clear()
-        else:
-            self._streams.last_published.update(last_numbers)
-        for stream in published:
-            metrics.EVENTS_PUBLISHED.labels(topic_of(stream)).inc(len(batches[stream][1]))
-        if sum(len(event.data) for event in events) >= BATCH_BYTES_MAX:
-            self.wake()  # A batch may have been cut short.
-        return len(events)
 
     async def _load_next_batches(self) -> Mapping[str, tuple[int, Sequence[OutgoingEvent]]]:
         """Load each broker stream's next unpublished outbox events, with the number of its last published event.
@@ -202,3 +172,35 @@ class OutboxRelay:
         seconds = max(self._next_reconcile_at - self._clock.monotonic(), RECONCILE_RETRY_DELAY_SECONDS)
         await wait_for_event(self._wakeup, seconds)
         self._wakeup.clear()
+
+
+# Maximum number of events per stream in one publish request, and the size of their data at which no more are added.
+BATCH_SIZE_MAX = 200
+BATCH_BYTES_MAX = 1024 * 1024
+# Delay after publishing, so that a busy relay sends a few dozen events per batch.
+LINGER_SECONDS = 0.03
+# Delay before non-urgent events are published, so that consumers process several per transaction.
+LAZY_WAKE_DELAY_SECONDS = 0.25
+# How often the relay compares the broker's streams with the outbox to detect data loss. This is also an idle relay's
+# poll interval, so it bounds the delay of events left by a crashed process.
+RECONCILE_INTERVAL_SECONDS = 2.0
+# Delay before the next reconciliation after the broker was found in an unexpected state.
+RECONCILE_RETRY_DELAY_SECONDS = 0.1
+# Backpressure: the maximum number of unread events at the broker, about 600 bytes each. Further events wait in the
+# outbox. The limit is divided among the streams, so a stopped consumer group blocks only the streams that it reads. It
+# also bounds the number of rows that one purge deletes.
+UNREAD_EVENTS_MAX = 100_000
+
+BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"
+declare_failpoints(BEFORE_PUBLISH, AFTER_PUBLISH)
+
+# Numbers newly committed events, then selects the next events of each stream.
+SELECT_NEXT_EVENTS = text(
+    """
+    SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
+      FROM (SELECT *, sum(octet_length(data)) OVER (PARTITION BY stream ORDER BY number) AS total_bytes
+              FROM dockyard.next_outbox_batch(:limit, :streams, :afters, :uptos)) AS next
+     WHERE total_bytes - octet_length(data) < :bytes_max
+     ORDER BY stream, number
+    """
+).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))

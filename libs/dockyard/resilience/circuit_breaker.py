@@ -1,12 +1,11 @@
 """A circuit breaker (Nygard, "Release It!"): calls to an unhealthy dependency fail fast.
 
-pybreaker runs every call and holds the state machine: it rejects calls while open, and a trial call's outcome closes or
-reopens it. This module adds what pybreaker lacks:
+pybreaker runs every call and holds the three states. This module adds what it lacks in each:
 
-- It opens on the failure rate in a sliding window. pybreaker counts only consecutive failures.
-- It admits one trial call at a time. pybreaker relies on its lock for that, which `calling()` releases before the block
-  runs, so all concurrent tasks would be trials.
-- It times the open state with the monotonic clock. pybreaker reads the wall clock, which can jump.
+- Closed: calls pass, until the failure rate in a sliding window is too high. pybreaker counts only failures in a row.
+- Open: calls fail at once, for a period on the monotonic clock. pybreaker reads the wall clock, which can jump.
+- Half-open: one trial call passes, and its outcome closes or reopens the breaker. pybreaker would let all concurrent
+  tasks be trials, because `calling()` releases its lock before the block runs.
 
 See docs/patterns/circuit-breaker.md.
 """
@@ -29,36 +28,7 @@ from dockyard.errors import DockyardError, OverloadedError, UnavailableError
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import metrics
 
-# A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
-CONCLUSIVE_TIMEOUT_SECONDS = 1.0
-DEADLINE_CODES = frozenset({"deadline-exceeded", "grpc-deadline-exceeded"})
-
 R = TypeVar("R")
-
-
-@dataclass(frozen=True, slots=True)
-class BreakerConfig:
-    """The thresholds of a circuit breaker.
-
-    Attributes:
-        failure_rate: Share of failed calls in the window at which the breaker opens.
-        calls_min: The breaker stays closed while the window has fewer calls.
-        calls_max: The window keeps at most this many of the latest calls.
-        window_seconds: Older calls leave the window.
-        slow_seconds: A call that succeeds after more than this counts as failed.
-        open_seconds: How long the breaker rejects calls before it admits a trial.
-    """
-
-    failure_rate: float = 0.5
-    calls_min: int = 5
-    calls_max: int = 100
-    window_seconds: float = 10.0
-    slow_seconds: float = 3.0
-    open_seconds: float = 1.0
-
-
-class _SlowCallError(Exception):
-    """A marker error for a call that succeeded too slowly, because pybreaker counts only exceptions as failures."""
 
 
 class CircuitBreaker:
@@ -73,7 +43,7 @@ class CircuitBreaker:
         clock: Defaults to the system clock.
     """
 
-    def __init__(self, peer: str, config: BreakerConfig | None = None, clock: Clock | None = None) -> None:
+    def __init__(self, peer: str, config: "BreakerConfig | None" = None, clock: Clock | None = None) -> None:
         self._peer = peer
         self._config = config or BreakerConfig()
         self._clock = clock or SystemClock()
@@ -89,17 +59,20 @@ class CircuitBreaker:
             throw_new_error_on_trip=False,
         )
 
+    def _record(self, key: Hashable, healthy: bool) -> None:
+        """Count a call's outcome, and open the breaker if too many of the recent calls have failed."""
+        if self._circuit.current_state != STATE_CLOSED:
+            return  # The call started before the breaker opened.
+        self._window.add(object() if key is None else key, self._clock.monotonic(), healthy=healthy)
+        if not healthy and self._window.exceeds_failure_rate:
+            self._circuit.open()
+
     @property
     def state(self) -> str:
-        """The circuit breaker's current state: "closed", "open" or "half-open"."""
+        """The circuit breaker's current state: "closed", "open", or "half-open" once the open period has passed."""
         if self._circuit.current_state == STATE_OPEN and self._open_seconds_left() <= 0:
             self._circuit.half_open()
         return self._circuit.current_state
-
-    def check(self) -> None:
-        """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
-        if self.state == STATE_OPEN or self._trial_running:
-            raise self._open_error()
 
     async def call(self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
         """Call a dependency through the circuit breaker, record success or failure, and return the call's result.
@@ -135,17 +108,15 @@ class CircuitBreaker:
             elif healthy is not None:
                 self._record(key, healthy)
 
+    def check(self) -> None:
+        """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
+        if self.state == STATE_OPEN or self._trial_running:
+            raise self._open_error()
+
     def _end_trial(self, healthy: bool | None) -> None:
         self._trial_running = False
         if healthy is None:
             self._circuit.half_open()  # pybreaker counted a failure. Let the next call be the trial.
-
-    def _record(self, key: Hashable, healthy: bool) -> None:
-        if self._circuit.current_state != STATE_CLOSED:
-            return  # The call started before the breaker opened.
-        self._window.add(object() if key is None else key, self._clock.monotonic(), healthy=healthy)
-        if not healthy and self._window.exceeds_failure_rate:
-            self._circuit.open()
 
     def _open_seconds_left(self) -> float:
         return self._listener.opened_at + self._config.open_seconds - self._clock.monotonic()
@@ -157,6 +128,27 @@ class CircuitBreaker:
             code="breaker-open",
             retry_after_seconds=remaining_seconds if remaining_seconds > 0 else self._config.open_seconds,
         )
+
+
+@dataclass(frozen=True, slots=True)
+class BreakerConfig:
+    """The thresholds of a circuit breaker.
+
+    Attributes:
+        failure_rate: Share of failed calls in the window at which the breaker opens.
+        calls_min: The breaker stays closed while the window has fewer calls.
+        calls_max: The window keeps at most this many of the latest calls.
+        window_seconds: Older calls leave the window.
+        slow_seconds: A call that succeeds after more than this counts as failed.
+        open_seconds: How long the breaker rejects calls before it admits a trial.
+    """
+
+    failure_rate: float = 0.5
+    calls_min: int = 5
+    calls_max: int = 100
+    window_seconds: float = 10.0
+    slow_seconds: float = 3.0
+    open_seconds: float = 1.0
 
 
 class _CallOutcomeWindow:
@@ -201,6 +193,15 @@ class _BreakerStateListener(pybreaker.CircuitBreakerListener):
         if new_state.name == STATE_OPEN:
             self.opened_at = self._clock.monotonic()
             self._window.clear()
+
+
+class _SlowCallError(Exception):
+    """A marker error for a call that succeeded too slowly, because pybreaker counts only exceptions as failures."""
+
+
+# A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
+CONCLUSIVE_TIMEOUT_SECONDS = 1.0
+DEADLINE_CODES = frozenset({"deadline-exceeded", "grpc-deadline-exceeded"})
 
 
 def _is_rejection(error: BaseException) -> bool:

@@ -13,46 +13,15 @@ from dataclasses import dataclass
 from dockyard.errors import RateLimitedError
 
 MICROSECONDS_PER_SECOND = 1_000_000
-# A replay costs far less than a new request, so a client may send this many times as many.
-REPLAY_QUOTA_FACTOR = 10
-_POLICY_PATTERN = re.compile(r"([1-9]\d*)/([1-9]\d*)?([smh])")
-_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 
 
-@dataclass(frozen=True, slots=True)
-class RateLimitPolicy:
-    """A rate limit of `quota` requests per client in `window_seconds`. Policies with one `name` share the quota."""
+def decide(policy: "RateLimitPolicy", arrival_us: int, now_us: int) -> "RateLimitDecision":
+    """Decide whether a request is within its rate limit, given the client's theoretical arrival time (GCRA).
 
-    name: str
-    quota: int
-    window_seconds: int
-
-    @classmethod
-    def parse(cls, text: str) -> "RateLimitPolicy":
-        """Parse a rate limit such as ``"100/10s"``, ``"5/m"`` or ``"1000/24h"``. The text becomes its name.
-
-        Raises:
-            ValueError: The text has another form.
-        """
-        match = _POLICY_PATTERN.fullmatch(text)
-        if match is None:
-            raise ValueError(f"invalid rate limit {text!r}: write requests per window, such as '100/10s' or '5/m'")
-        return cls(text, int(match[1]), int(match[2] or 1) * _UNIT_SECONDS[match[3]])
-
-    @property
-    def for_replays(self) -> "RateLimitPolicy":
-        """The separate rate limit for requests that repeat an earlier one with its idempotency key."""
-        return RateLimitPolicy(f"{self.name} replays", REPLAY_QUOTA_FACTOR * self.quota, self.window_seconds)
-
-    @property
-    def window_us(self) -> int:
-        """The length of the rate limit window in microseconds."""
-        return self.window_seconds * MICROSECONDS_PER_SECOND
-
-    @property
-    def interval_us(self) -> int:
-        """The time in which a rate-limited client regains the quota for one request, in microseconds."""
-        return max(self.window_us // self.quota, 1)
+    The caller stores the client's new arrival time, which is `now_us` plus the decision's `reset_us`.
+    """
+    # An arrival time is more than one window ahead only if the clock was set back.
+    return RateLimitDecision(policy, min(max(arrival_us - now_us, 0), policy.window_us))
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +33,13 @@ class RateLimitDecision:
         ahead_us: The lead of the client's theoretical arrival time over the clock before this request, in microseconds.
     """
 
-    policy: RateLimitPolicy
+    policy: "RateLimitPolicy"
     ahead_us: int
 
     @property
     def retry_after_seconds(self) -> float:
         """The time until the rate limit allows the client's next request, or 0 if this request is allowed."""
+        # The rule: each request adds one interval to the client's lead, which must not exceed the window.
         return max(self.ahead_us + self.policy.interval_us - self.policy.window_us, 0) / MICROSECONDS_PER_SECOND
 
     @property
@@ -110,10 +80,43 @@ class RateLimitDecision:
             )
 
 
-def decide(policy: RateLimitPolicy, arrival_us: int, now_us: int) -> RateLimitDecision:
-    """Decide whether a request is within its rate limit, given the client's theoretical arrival time (GCRA).
+# A replay costs far less than a new request, so a client may send this many times as many.
+REPLAY_QUOTA_FACTOR = 10
+_POLICY_PATTERN = re.compile(r"([1-9]\d*)/([1-9]\d*)?([smh])")
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 
-    The caller stores the client's new arrival time, which is `now_us` plus the decision's `reset_us`.
-    """
-    # An arrival time is more than one window ahead only if the clock was set back.
-    return RateLimitDecision(policy, min(max(arrival_us - now_us, 0), policy.window_us))
+
+@dataclass(frozen=True, slots=True)
+class RateLimitPolicy:
+    """A rate limit of `quota` requests per client in `window_seconds`. Policies with one `name` share the quota."""
+
+    name: str
+    quota: int
+    window_seconds: int
+
+    @classmethod
+    def parse(cls, text: str) -> "RateLimitPolicy":
+        """Parse a rate limit such as ``"100/10s"``, ``"5/m"`` or ``"1000/24h"``. The text becomes its name.
+
+        Raises:
+            ValueError: The text has another form.
+        """
+        match = _POLICY_PATTERN.fullmatch(text)
+        if match is None:
+            raise ValueError(f"invalid rate limit {text!r}: write requests per window, such as '100/10s' or '5/m'")
+        return cls(text, int(match[1]), int(match[2] or 1) * _UNIT_SECONDS[match[3]])
+
+    @property
+    def for_replays(self) -> "RateLimitPolicy":
+        """The separate rate limit for requests that repeat an earlier one with its idempotency key."""
+        return RateLimitPolicy(f"{self.name} replays", REPLAY_QUOTA_FACTOR * self.quota, self.window_seconds)
+
+    @property
+    def window_us(self) -> int:
+        """The length of the rate limit window in microseconds."""
+        return self.window_seconds * MICROSECONDS_PER_SECOND
+
+    @property
+    def interval_us(self) -> int:
+        """The time in which a rate-limited client regains the quota for one request, in microseconds."""
+        return max(self.window_us // self.quota, 1)

@@ -28,41 +28,8 @@ from dockyard.telemetry.tracing import record_error
 # The upper bound of the first random delay. It doubles with each retry, up to the maximum.
 FIRST_DELAY_SECONDS = 0.05
 DELAY_SECONDS_MAX = 1.0
-# The budget grows by this many retries per call or per second, whichever is more.
-RETRIES_PER_CALL = 0.1
-RETRIES_PER_SECOND = 3.0
-BALANCE_MAX = 10.0
 
 R = TypeVar("R")
-
-
-class RetryBudget:
-    """A limit on the retries of all calls to one dependency together (Finagle, 2014).
-
-    Without it, four attempts per call put four times the load on a failing dependency, which can keep it from
-    recovering. It is a token bucket that starts full: calls and elapsed time add tokens, and each retry takes one.
-    """
-
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._balance = BALANCE_MAX
-        self._deposited = 0.0
-        self._updated_at = clock.monotonic()
-
-    def deposit(self) -> None:
-        """Add a fraction of a retry to the retry budget. Each call to the dependency does so on its first attempt."""
-        self._deposited += RETRIES_PER_CALL
-
-    def try_withdraw(self) -> bool:
-        """Take one retry from the retry budget and return True, or return False if the budget is exhausted."""
-        now = self._clock.monotonic()
-        earned = max(self._deposited, (now - self._updated_at) * RETRIES_PER_SECOND)
-        self._balance = min(self._balance + earned, BALANCE_MAX)
-        self._deposited, self._updated_at = 0.0, now
-        if self._balance < 1:
-            return False
-        self._balance -= 1
-        return True
 
 
 async def call_with_retries(
@@ -71,7 +38,7 @@ async def call_with_retries(
     idempotent: bool,
     attempts_max: int,
     timeout_seconds: float,
-    budget: RetryBudget,
+    budget: "RetryBudget",
     clock: Clock,
 ) -> R:
     """Run an async call, retrying transient failures with backoff, and return its result or raise its last error.
@@ -118,6 +85,49 @@ async def call_with_retries(
         raise InDoubtError(f"no response within {timeout_seconds:g} seconds", code="deadline-exceeded") from error
 
 
+def _is_retryable(error: BaseException, idempotent: bool) -> bool:
+    failure = as_failure(error)
+    # An open breaker must fail fast, and an unusable response would only be repeated.
+    if failure is None or failure.code in ("breaker-open", "unusable-response"):
+        return False
+    return idempotent or isinstance(error, UnavailableError)
+
+
+# The budget grows by this many retries per call or per second, whichever is more.
+RETRIES_PER_CALL = 0.1
+RETRIES_PER_SECOND = 3.0
+BALANCE_MAX = 10.0
+
+
+class RetryBudget:
+    """A limit on the retries of all calls to one dependency together (Finagle, 2014).
+
+    Without it, four attempts per call put four times the load on a failing dependency, which can keep it from
+    recovering. It is a token bucket that starts full: calls and elapsed time add tokens, and each retry takes one.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._balance = BALANCE_MAX
+        self._deposited = 0.0
+        self._updated_at = clock.monotonic()
+
+    def deposit(self) -> None:
+        """Add a fraction of a retry to the retry budget. Each call to the dependency does so on its first attempt."""
+        self._deposited += RETRIES_PER_CALL
+
+    def try_withdraw(self) -> bool:
+        """Take one retry from the retry budget and return True, or return False if the budget is exhausted."""
+        now = self._clock.monotonic()
+        earned = max(self._deposited, (now - self._updated_at) * RETRIES_PER_SECOND)
+        self._balance = min(self._balance + earned, BALANCE_MAX)
+        self._deposited, self._updated_at = 0.0, now
+        if self._balance < 1:
+            return False
+        self._balance -= 1
+        return True
+
+
 async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:
     request, in_doubt = current_request(), False
     try:
@@ -136,14 +146,6 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
             raise
         raise InDoubtError(error.message, code=error.code, retry_after_seconds=get_retry_after(error)) from error
     raise AssertionError("tenacity ends with a result or an error")
-
-
-def _is_retryable(error: BaseException, idempotent: bool) -> bool:
-    failure = as_failure(error)
-    # An open breaker must fail fast, and an unusable response would only be repeated.
-    if failure is None or failure.code in ("breaker-open", "unusable-response"):
-        return False
-    return idempotent or isinstance(error, UnavailableError)
 
 
 def _last_failure(state: tenacity.RetryCallState) -> UnavailableError | InDoubtError:

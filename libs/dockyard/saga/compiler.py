@@ -1,9 +1,15 @@
 """Compilation of a saga's declaration into the plan that the driver runs, as a saga, TCC or two-phase commit.
 
-Every plan starts with a step that does nothing, whose compensation is `on_failure`. Every plan has exactly one pivot.
-TCC and two-phase commit are sagas too: the tries or prepares are compensatable steps, the decision is the pivot, and
-the confirms or commits are retriable steps. See docs/patterns/tcc.md.
+TCC (try-confirm-cancel) and two-phase commit are sagas too. Each action before the pivot becomes two steps:
+
+    Protocol          Mode     Before the pivot  Its compensation  After the pivot
+    TCC               RESERVE  try               cancel            confirm
+    Two-phase commit  PREPARE  prepare           roll back         commit
+
+Every plan has exactly one pivot, which is the decision. See docs/patterns/tcc.md.
 """
+
+from __future__ import annotations
 
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -36,6 +42,152 @@ from dockyard.saga.log_entries import AnyLogEntry, StepDone
 from dockyard.saga.run import SagaRun
 from dockyard.saga.selection import apply_selections
 from dockyard.transaction import Transaction
+
+
+def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]:
+    """Yield a plan's steps: try each action, decide, and confirm each. A plain saga holds and confirms nothing."""
+    before, pivots, after = ([step for step in declaration.steps.values() if step.kind is kind] for kind in StepKind)
+    held = [step for step in before if step.resource and variant.mode is not ExecutionMode.IMMEDIATE]
+    if variant.mode is not ExecutionMode.IMMEDIATE and not held:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
+        )
+    # The first step does nothing. Its compensation, `on_failure`, therefore runs last.
+    name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
+    yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)
+    yield from (_first_phase(step, variant) if step in held else step for step in before)
+    yield from _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
+    yield from (_second_phase(step, variant.mode, declaration.completion_retry) for step in held)
+    yield from after
+
+
+def _first_phase(step: Step, variant: Variant) -> Step:
+    """Turn an action into a try (or prepare), whose compensation is the cancel (or rollback)."""
+    assert isinstance(step.do, RemoteActivity)
+    mode = variant.mode
+    tcc_group = "try" if variant.parallel_tries else step.group
+    # A hold is cancelled and a prepared transaction is rolled back, so neither needs the action's compensation.
+    hold_timeout_ms = variant.hold_timeout // timedelta(milliseconds=1)
+    activity = replace(step.do, mode=mode, needs_compensation=False)
+    return replace(
+        step,
+        name=step.name_in(mode),
+        do=replace(activity, hold_timeout_ms=hold_timeout_ms),
+        undo=replace(activity, operation=Operation.UNDO, build_request=None),
+        # Prepares in parallel could deadlock across databases, where PostgreSQL cannot detect it.
+        group=tcc_group if mode is ExecutionMode.RESERVE else "",
+        parallel_max=step.parallel_max if mode is ExecutionMode.RESERVE else 1,
+        do_verb=PHASE_VERBS[mode][0],
+        undo_verb=PHASE_VERBS[mode][1],
+    )
+
+
+def _second_phase(step: Step, mode: ExecutionMode, retry: RetryPolicy) -> Step:
+    """Return an action's confirm (or commit). It follows the decision, so it is retried and never compensated."""
+    assert isinstance(step.undo, RemoteActivity)
+    prefix = PHASE_PREFIXES[mode][1]
+    confirm = replace(step.undo, operation=Operation.CONFIRM, mode=mode)
+    second = Step(f"{prefix}-{step.resource}", confirm, kind=StepKind.RETRIABLE, retry=retry, group=prefix)
+    return replace(second, first_phase=step.name_in(mode), parallel_max=step.parallel_max)
+
+
+def _pivot_steps(pivot: Step | None, declaration: Declaration, variant: Variant, *, is_first: bool) -> list[Step]:
+    """Return the pivot, which records the decision to commit or follows a local step that does."""
+    mode, name = variant.mode, DECISION_STEPS[variant.mode]
+    decide = LocalActivity(name, decision=Decision.COMMIT)
+    if pivot is None:
+        return [Step(name, decide, kind=StepKind.PIVOT, retry=declaration.completion_retry)]
+    if isinstance(pivot.do, LocalActivity):
+        return [pivot if mode is ExecutionMode.IMMEDIATE else replace(pivot, name=name)]
+    if mode is not ExecutionMode.IMMEDIATE:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} needs a local pivot to record its decision, but {pivot.name} runs in another system"
+        )
+    # An abort cannot compete with a commit in another system, so aborts are refused from the step before it.
+    return [pivot] if is_first else [Step(name, decide, NOTHING_TO_UNDO, retry=declaration.retry), pivot]
+
+
+def compile_variant(declaration: Declaration, variant: Variant, coordinator: str) -> CompiledSaga:
+    """Build the plan of one variant of a saga for the service `coordinator`.
+
+    Raises:
+        InvalidSagaDefinitionError: If the saga could leave work half done or never finish.
+    """
+    if not declaration.steps:
+        raise InvalidSagaDefinitionError(f"saga {variant.name} has no steps; declare them before `service.coordinator`")
+    check_waits(declaration, variant)
+    arranged = _arrange_steps(declaration, variant)
+    steps = tuple(_with_saga_options(step, declaration, variant.version, coordinator) for step in arranged)
+    holding_seconds = variant.hold_timeout.total_seconds() / 2 or HOLDING_QUEUE_WAIT_SECONDS
+    plan = SagaPlan(
+        variant.name,
+        steps,
+        variant.version,
+        variant.concurrency_max,
+        variant.outage_wait_seconds,
+        variant.mode,
+        declaration.input_codec,
+        QUEUE_WAIT_SECONDS if variant.mode is ExecutionMode.IMMEDIATE else min(holding_seconds, QUEUE_WAIT_SECONDS),
+        next((step.name for step in steps[1:] if step.is_log_only), ""),
+    )
+    return CompiledSaga(plan, declaration)
+
+
+def _with_saga_options(step: Step, declaration: Declaration, version: int, coordinator: str) -> Step:
+    """Pass to a step's activities what is not known at its declaration, such as `prefetch` and the coordinator."""
+
+    def configure(activity: Any) -> Any:
+        if isinstance(activity, RemoteActivity) and activity.function is not None:
+            return replace(activity, action=_step_action(coordinator, f"{declaration.name}-v{version}", step))
+        if not isinstance(activity, LocalActivity):
+            return activity
+        prefetch = declaration.prefetch if activity.handler else None
+        return replace(activity, prefetch=prefetch, group_commit=declaration.group_commit)
+
+    if step.undoes:
+        actions = (other.undoes.action for other in declaration.steps.values() if other.undoes)
+        all_undone = frozenset((action.participant, action.name) for action in actions)
+        step = replace(step, undoes=replace(step.undoes, all_undone=all_undone))
+    return replace(step, do=configure(step.do), undo=configure(step.undo), on_pending=configure(step.on_pending))
+
+
+def _step_action(coordinator: str, prefix: str, step: Step) -> Action[None, Any]:
+    """Return the contract of the action that runs an external step."""
+    name = f"{prefix}-{step.name}"
+    if not NAME_PATTERN.fullmatch(name):
+        name = f"{step.name[:40]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+    return Action(coordinator, name, request=NoneType, result=step.result_codec.type)
+
+
+def check_waits(declaration: Declaration, variant: Variant) -> None:
+    """Raise `InvalidSagaDefinitionError` if a variant would skip a hold, wait with locks, or outlast its holds."""
+    steps = list(declaration.steps.values())
+    continued = [step.name for step in steps if step.resource and step.continues_if_rejected]
+    if continued and variant.mode is not ExecutionMode.IMMEDIATE:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} confirms all of its holds or none: remove `continue_if_rejected` from {continued[0]},"
+            " or run it as a saga"
+        )
+    waits = [(step, step.do) for step in steps if isinstance(step.do, WaitActivity)]
+    if waits and variant.mode is ExecutionMode.PREPARE:
+        raise InvalidSagaDefinitionError(
+            f"saga {variant.name} cannot have the wait {waits[0][0].name}, because a two-phase commit keeps rows"
+            " locked: run it as a saga, or as TCC"
+        )
+    first_hold = next((step for step in steps if step.resource), None)
+    if variant.mode is not ExecutionMode.RESERVE or first_hold is None:
+        return
+    total = timedelta(0)
+    for step, activity in waits:
+        is_after_hold = steps.index(step) > steps.index(first_hold) or (step.group and step.group == first_hold.group)
+        if is_after_hold and step.kind is StepKind.COMPENSATABLE:
+            total += variant.hold_timeout if callable(activity.timeout) else activity.timeout
+            if total >= variant.hold_timeout:
+                raise InvalidSagaDefinitionError(
+                    f"saga {variant.name}: the wait {step.name} could outlast the hold of {first_hold.name}; move it"
+                    " before that step, or give it a fixed timeout and pass a longer `hold_timeout` to `as_tcc`"
+                )
+
 
 Hook = Callable[[Transaction, SagaRun[Any]], Awaitable[None]]
 
@@ -71,7 +223,7 @@ class Declaration:
     open_group: str = ""
     is_compiled: bool = False
 
-    def at_version(self, version: int) -> "Declaration":
+    def at_version(self, version: int) -> Declaration:
         """Return a copy with only the steps of one version."""
         steps = {name: step for name, step in self.steps.items() if step.since <= version <= (step.until or version)}
         return replace(self, steps=steps)
@@ -147,144 +299,3 @@ class CompiledSaga:
         for step in apply_selections(self.plan, entries).steps:
             if step.result_codec.type is not NoneType and step.name in results:
                 step.result_codec.from_json(results[step.name])
-
-
-def compile_variant(declaration: Declaration, variant: Variant, coordinator: str) -> CompiledSaga:
-    """Build the plan of one variant of a saga for the service `coordinator`.
-
-    Raises:
-        InvalidSagaDefinitionError: If the saga could leave work half done or never finish.
-    """
-    if not declaration.steps:
-        raise InvalidSagaDefinitionError(f"saga {variant.name} has no steps; declare them before `service.coordinator`")
-    check_waits(declaration, variant)
-    arranged = _arrange_steps(declaration, variant)
-    steps = tuple(_with_saga_options(step, declaration, variant.version, coordinator) for step in arranged)
-    holding_seconds = variant.hold_timeout.total_seconds() / 2 or HOLDING_QUEUE_WAIT_SECONDS
-    plan = SagaPlan(
-        variant.name,
-        steps,
-        variant.version,
-        variant.concurrency_max,
-        variant.outage_wait_seconds,
-        variant.mode,
-        declaration.input_codec,
-        QUEUE_WAIT_SECONDS if variant.mode is ExecutionMode.IMMEDIATE else min(holding_seconds, QUEUE_WAIT_SECONDS),
-        next((step.name for step in steps[1:] if step.is_log_only), ""),
-    )
-    return CompiledSaga(plan, declaration)
-
-
-def _step_action(coordinator: str, prefix: str, step: Step) -> Action[None, Any]:
-    """Return the contract of the action that runs an external step."""
-    name = f"{prefix}-{step.name}"
-    if not NAME_PATTERN.fullmatch(name):
-        name = f"{step.name[:40]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
-    return Action(coordinator, name, request=NoneType, result=step.result_codec.type)
-
-
-def check_waits(declaration: Declaration, variant: Variant) -> None:
-    """Raise `InvalidSagaDefinitionError` if a variant would skip a hold, wait with locks, or outlast its holds."""
-    steps = list(declaration.steps.values())
-    continued = [step.name for step in steps if step.resource and step.continues_if_rejected]
-    if continued and variant.mode is not ExecutionMode.IMMEDIATE:
-        raise InvalidSagaDefinitionError(
-            f"saga {variant.name} confirms all of its holds or none: remove `continue_if_rejected` from {continued[0]},"
-            " or run it as a saga"
-        )
-    waits = [(step, step.do) for step in steps if isinstance(step.do, WaitActivity)]
-    if waits and variant.mode is ExecutionMode.PREPARE:
-        raise InvalidSagaDefinitionError(
-            f"saga {variant.name} cannot have the wait {waits[0][0].name}, because a two-phase commit keeps rows"
-            " locked: run it as a saga, or as TCC"
-        )
-    first_hold = next((step for step in steps if step.resource), None)
-    if variant.mode is not ExecutionMode.RESERVE or first_hold is None:
-        return
-    total = timedelta(0)
-    for step, activity in waits:
-        is_after_hold = steps.index(step) > steps.index(first_hold) or (step.group and step.group == first_hold.group)
-        if is_after_hold and step.kind is StepKind.COMPENSATABLE:
-            total += variant.hold_timeout if callable(activity.timeout) else activity.timeout
-            if total >= variant.hold_timeout:
-                raise InvalidSagaDefinitionError(
-                    f"saga {variant.name}: the wait {step.name} could outlast the hold of {first_hold.name}; move it"
-                    " before that step, or give it a fixed timeout and pass a longer `hold_timeout` to `as_tcc`"
-                )
-
-
-def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]:
-    before, pivots, after = ([step for step in declaration.steps.values() if step.kind is kind] for kind in StepKind)
-    held = [step for step in before if step.resource and variant.mode is not ExecutionMode.IMMEDIATE]
-    if variant.mode is not ExecutionMode.IMMEDIATE and not held:
-        raise InvalidSagaDefinitionError(
-            f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
-        )
-    name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
-    yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)
-    yield from (_first_phase(step, variant) if step in held else step for step in before)
-    yield from _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
-    yield from (_second_phase(step, variant.mode, declaration.completion_retry) for step in held)
-    yield from after
-
-
-def _first_phase(step: Step, variant: Variant) -> Step:
-    assert isinstance(step.do, RemoteActivity)
-    mode = variant.mode
-    tcc_group = "try" if variant.parallel_tries else step.group
-    # A hold is cancelled and a prepared transaction is rolled back, so neither needs the action's compensation.
-    hold_timeout_ms = variant.hold_timeout // timedelta(milliseconds=1)
-    activity = replace(step.do, mode=mode, needs_compensation=False)
-    return replace(
-        step,
-        name=step.name_in(mode),
-        do=replace(activity, hold_timeout_ms=hold_timeout_ms),
-        undo=replace(activity, operation=Operation.UNDO, build_request=None),
-        # Prepares in parallel could deadlock across databases, where PostgreSQL cannot detect it.
-        group=tcc_group if mode is ExecutionMode.RESERVE else "",
-        parallel_max=step.parallel_max if mode is ExecutionMode.RESERVE else 1,
-        do_verb=PHASE_VERBS[mode][0],
-        undo_verb=PHASE_VERBS[mode][1],
-    )
-
-
-def _second_phase(step: Step, mode: ExecutionMode, retry: RetryPolicy) -> Step:
-    assert isinstance(step.undo, RemoteActivity)
-    prefix = PHASE_PREFIXES[mode][1]
-    confirm = replace(step.undo, operation=Operation.CONFIRM, mode=mode)
-    second = Step(f"{prefix}-{step.resource}", confirm, kind=StepKind.RETRIABLE, retry=retry, group=prefix)
-    return replace(second, first_phase=step.name_in(mode), parallel_max=step.parallel_max)
-
-
-def _pivot_steps(pivot: Step | None, declaration: Declaration, variant: Variant, *, is_first: bool) -> list[Step]:
-    """Return the pivot, which records the decision to commit or follows a local step that does."""
-    mode, name = variant.mode, DECISION_STEPS[variant.mode]
-    decide = LocalActivity(name, decision=Decision.COMMIT)
-    if pivot is None:
-        return [Step(name, decide, kind=StepKind.PIVOT, retry=declaration.completion_retry)]
-    if isinstance(pivot.do, LocalActivity):
-        return [pivot if mode is ExecutionMode.IMMEDIATE else replace(pivot, name=name)]
-    if mode is not ExecutionMode.IMMEDIATE:
-        raise InvalidSagaDefinitionError(
-            f"saga {variant.name} needs a local pivot to record its decision, but {pivot.name} runs in another system"
-        )
-    # An abort cannot compete with a commit in another system, so aborts are refused from the step before it.
-    return [pivot] if is_first else [Step(name, decide, NOTHING_TO_UNDO, retry=declaration.retry), pivot]
-
-
-def _with_saga_options(step: Step, declaration: Declaration, version: int, coordinator: str) -> Step:
-    """Pass to a step's activities what is not known at its declaration, such as `prefetch` and the coordinator."""
-
-    def configure(activity: Any) -> Any:
-        if isinstance(activity, RemoteActivity) and activity.function is not None:
-            return replace(activity, action=_step_action(coordinator, f"{declaration.name}-v{version}", step))
-        if not isinstance(activity, LocalActivity):
-            return activity
-        prefetch = declaration.prefetch if activity.handler else None
-        return replace(activity, prefetch=prefetch, group_commit=declaration.group_commit)
-
-    if step.undoes:
-        actions = (other.undoes.action for other in declaration.steps.values() if other.undoes)
-        all_undone = frozenset((action.participant, action.name) for action in actions)
-        step = replace(step, undoes=replace(step.undoes, all_undone=all_undone))
-    return replace(step, do=configure(step.do), undo=configure(step.undo), on_pending=configure(step.on_pending))

@@ -71,51 +71,6 @@ ABORT_CHECK_SECONDS = 1.0
 log = get_logger(__name__)
 
 
-class LocalStepCommitter(Protocol):
-    """The interface that executes a saga step in the same database transaction as its log entries.
-
-    A pivot normally needs three commits (the decision, the effect and the result), so that recovery never compensates a
-    saga whose pivot was applied. In a single transaction a crash leaves all three or none. A saga's last compensation
-    commits together with the saga's end in the same way.
-    """
-
-    @property
-    def participant(self) -> str:
-        """The name of the saga participant that shares the saga log's database."""
-        ...
-
-    async def commit(self, activity: Activity, attempt: ActivityAttempt, log_append: LogAppendRequest) -> None:
-        """Perform an activity, and append the log entries in the same transaction if it succeeds.
-
-        Raises:
-            Exception: If the activity failed, the log refused the entries, or the commit is in doubt.
-        """
-        ...
-
-
-@dataclass(frozen=True, slots=True)
-class DriverContext:
-    """The components that the drivers in one process share.
-
-    Attributes:
-        name: Identifies the process in the entries with which it claims a saga.
-        invoker: Attempts steps.
-        writer: Makes entries durable.
-        committer: Commits a step together with its log entries, if both are in the same database.
-        clock: The source of time and delays.
-        on_stop: Called when a saga has ended, waits or is parked, after that entry is durable.
-        guard: Counts the crashes during the first attempts after a takeover.
-    """
-
-    name: str
-    invoker: StepInvoker
-    writer: LogWriter
-    committer: LocalStepCommitter | None
-    clock: Clock
-    on_stop: Callable[[SagaInstance, SagaState], None]
-    guard: AttemptGuard
-
-
 class SagaDriver:
     """One turn of a saga: from its claim until it ends, waits or is parked, or until this process loses it.
 
@@ -126,7 +81,7 @@ class SagaDriver:
         token: This process's fencing token, which the log checks on every write.
     """
 
-    def __init__(self, context: DriverContext, plan: SagaPlan, stored: StoredSaga, token: int) -> None:
+    def __init__(self, context: "DriverContext", plan: SagaPlan, stored: StoredSaga, token: int) -> None:
         self._context = context
         self._stored = stored
         self._token = token
@@ -145,22 +100,23 @@ class SagaDriver:
         self._trace = SagaSpanRecorder(stored.instance, plan.mode)
 
     async def _drive(self) -> None:
+        """Ask the state machine what is next, do it, and log the result, until the saga ends, waits or is parked."""
         while (instructions := self._next_instructions()) or self._unsaved:
             if self._unsaved and (not instructions or self._has_effect(instructions[0])):
-                await self._save()
+                await self._save()  # The log is durable before the next step begins.
             elif local_commit := self._plan_local_commit(instructions):
                 async with self._guard(local_commit[0].name):
-                    await self._commit_locally(*local_commit)
+                    await self._commit_locally(*local_commit)  # A local step and its log entries, in one transaction.
             elif isinstance(first := instructions[0], WriteLogInstruction):
-                self._append(first.entry)
+                self._append(first.entry)  # A decision, such as to compensate, or the saga's end.
             elif isinstance(first, SelectInstruction):
                 async with self._guard(first.step):
                     self._append(self._context.invoker.select(self._instance, self._plan, self._state, first.step))
                 await self._save()  # The write that ends a saga erases only the items of earlier writes.
             elif len(instructions) == 1:
-                await self._attempt(first)
+                await self._attempt(first)  # The usual case: call one action or compensation, and append its outcome.
             else:
-                async with asyncio.TaskGroup() as group:
+                async with asyncio.TaskGroup() as group:  # Parallel steps.
                     for instruction in instructions:
                         group.create_task(self._attempt_and_save(instruction))
 
@@ -383,6 +339,51 @@ class SagaDriver:
                 log.info("saga ended", extra=extra)
             metrics.SAGAS_FINISHED.labels(self._plan.name, extra["outcome"]).inc()
         self._context.on_stop(self._instance, state)
+
+
+class LocalStepCommitter(Protocol):
+    """The interface that executes a saga step in the same database transaction as its log entries.
+
+    A pivot normally needs three commits (the decision, the effect and the result), so that recovery never compensates a
+    saga whose pivot was applied. In a single transaction a crash leaves all three or none. A saga's last compensation
+    commits together with the saga's end in the same way.
+    """
+
+    @property
+    def participant(self) -> str:
+        """The name of the saga participant that shares the saga log's database."""
+        ...
+
+    async def commit(self, activity: Activity, attempt: ActivityAttempt, log_append: LogAppendRequest) -> None:
+        """Perform an activity, and append the log entries in the same transaction if it succeeds.
+
+        Raises:
+            Exception: If the activity failed, the log refused the entries, or the commit is in doubt.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class DriverContext:
+    """The components that the drivers in one process share.
+
+    Attributes:
+        name: Identifies the process in the entries with which it claims a saga.
+        invoker: Attempts steps.
+        writer: Makes entries durable.
+        committer: Commits a step together with its log entries, if both are in the same database.
+        clock: The source of time and delays.
+        on_stop: Called when a saga has ended, waits or is parked, after that entry is durable.
+        guard: Counts the crashes during the first attempts after a takeover.
+    """
+
+    name: str
+    invoker: StepInvoker
+    writer: LogWriter
+    committer: LocalStepCommitter | None
+    clock: Clock
+    on_stop: Callable[[SagaInstance, SagaState], None]
+    guard: AttemptGuard
 
 
 def _jitter_factor(saga_id: str) -> float:
