@@ -138,7 +138,7 @@ def test_messages_and_documents_name_only_import_paths_that_exist() -> None:
     public = {f"{module}.{name}" for module in PUBLIC_MODULES for name in import_module(module).__all__}
     named = set()
     for path, text in text_files():
-        if path.startswith(("libs/", "docs/")) and not path.startswith("docs/adr/"):
+        if path.startswith(("libs/", "docs/")):
             named.update(re.findall(r"[`(](dockyard(?:\.[a-z]+)?\.[A-Z]\w+)", text))
             named.update(f"{module}.{name}" for name, module in NAME_FROM_MODULE.findall(text))
     assert "dockyard.auth.access_rule" in named
