@@ -29,7 +29,7 @@ TESTED_BLOCKS = {
     ("docs/deployment.md", "json"): "tests/docs/test_examples.py",
     ("docs/how-to/add-a-service.md", "text"): "tests/examples/generator_checks.py",
     ("docs/how-to/develop-and-debug.md", "json"): "tests/integration/local/test_dev.py",
-    ("docs/how-to/add-a-saga-step.md", "text"): "tests/examples/test_how_to_guides.py",
+    ("docs/how-to/releases.md", "text"): "tests/examples/test_how_to_guides.py",
     ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
     ("docs/shop.md", "text"): "tests/e2e/test_readme.py",
     **{(f"docs/tutorial/{page}", "text"): "tests/examples/tutorial_checks.py" for page in tutorial_checks.PAGES},

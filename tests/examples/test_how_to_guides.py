@@ -69,7 +69,7 @@ def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
                 check=False,
                 timeout=WAIT_TIMEOUT_SECONDS,
             )
-            (message,) = re.findall(r"```text\n(.*)\n```", (GUIDES / "add-a-saga-step.md").read_text())
+            (message,) = re.findall(r"```text\n(.*)\n```", (GUIDES / "releases.md").read_text())
             assert refused.returncode == 3
             assert f"trips cannot start: {message}" in refused.stderr
 
