@@ -1,4 +1,4 @@
-"""Marks on the fields that hold personal data, and finding and clearing those fields in a payload. See ADR 79."""
+"""Marks on the fields that hold personal data, and finding and clearing those fields in a payload. See ADR 29."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

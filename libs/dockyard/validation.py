@@ -13,7 +13,7 @@ Example:
     ```
 
 A gRPC string field without a declared constraint may hold 4,096 characters, and no control characters other than tabs
-and line breaks. See ADR 39.
+and line breaks. See ADR 33.
 """
 
 import re

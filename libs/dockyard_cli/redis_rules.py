@@ -1,4 +1,4 @@
-"""The Redis user of each service, whose access rules follow from the topics that it declares. See ADR 75."""
+"""The Redis user of each service, whose access rules follow from the topics that it declares. See ADR 7."""
 
 import hashlib
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """The naive checkouts in the admin API. The framework itself covers sagas and choreographies.
 
 A naive checkout has no record at all, so it counts as running while its calls could still be in flight, and then as
-parked. See ADR 12.
+parked. See ADR 15.
 """
 
 from collections.abc import Collection, Sequence

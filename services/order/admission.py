@@ -1,7 +1,7 @@
 """The limits on new orders: a rate limit per customer, and admission control.
 
 An order holds its admission slot from before it is stored until its checkout ends or waits for the customer. See
-ADR 37.
+ADR 10.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The limits on each customer's unfinished and failed orders, which hold stock without paying for it. See ADR 76.
+"""The limits on each customer's unfinished and failed orders, which hold stock without paying for it. See ADR 30.
 
 A customer's row lists the orders that were unfinished when it was last written. The next transaction that locks the row
 looks up their latest events in the event store. Deciding an order therefore needs neither a write nor this lock.

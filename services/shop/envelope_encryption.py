@@ -5,7 +5,7 @@ payload is a data key encrypted with HPKE (RFC 9180: X25519, HKDF-SHA256, AES-12
 with AES-128-GCM. Decryption needs the same associated data as encryption.
 
 HPKE costs each side half a millisecond and AES a few microseconds, so a process reuses its data key for an hour and
-recipients cache it. See ADR 15.
+recipients cache it. See ADR 29.
 """
 
 import hashlib

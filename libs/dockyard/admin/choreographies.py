@@ -1,4 +1,4 @@
-"""Tracked choreographies in the admin API: lists, timelines and operators' actions. See ADR 12."""
+"""Tracked choreographies in the admin API: lists, timelines and operators' actions. See ADR 15."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import timedelta

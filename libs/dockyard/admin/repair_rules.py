@@ -6,7 +6,7 @@ command, and `compensate` only prevents the pivot from committing.
 Unless it is forced, no action can leave a transaction half done. `skip` accepts evidence only for steps in other
 systems, never for the pivot or a local step. `close` is rejected while such a step may be outstanding, and runs the
 remaining local steps itself. Evidence is rejected if a participant's records contradict it or cannot be fetched. See
-ADR 12.
+ADR 15.
 """
 
 from collections.abc import Mapping, Sequence

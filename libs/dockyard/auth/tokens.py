@@ -1,4 +1,4 @@
-"""Verification of JWT access tokens, following RFC 8725 and RFC 9068. See ADR 45."""
+"""Verification of JWT access tokens, following RFC 8725 and RFC 9068. See ADR 28."""
 
 import hashlib
 import math
@@ -86,7 +86,7 @@ class TokenVerifier:
     """A verifier of one issuer's access tokens. Its error messages never contain a part of the token.
 
     A valid token is cached by its digest until it expires or its key is fetched again, so the cache never accepts a
-    token that a full check would reject. See ADR 66.
+    token that a full check would reject. See ADR 28.
     """
 
     def __init__(self, policy: TokenPolicy, find_key: FindKey, clock: Clock) -> None:

@@ -3,7 +3,7 @@
 A batch costs about the same regardless of its size, and a batcher starts as soon as it is free. Sixteen sagas that
 pass through five batchers therefore split into five small groups, one at each batcher. To prevent that, new work waits
 once, before the first batcher, until it is a large enough share of all current work. No later wait is needed: the items
-of a batch finish together, so they reach the next batcher together (Larus and Parkes, USENIX ATC 2002). See ADR 30.
+of a batch finish together, so they reach the next batcher together (Larus and Parkes, USENIX ATC 2002). See ADR 19.
 """
 
 from collections import OrderedDict, deque

@@ -1,4 +1,4 @@
-"""The tracking of a choreography by the service that starts it: progress, deadlines, waits and parking. See ADR 71.
+"""The tracking of a choreography by the service that starts it: progress, deadlines, waits and parking. See ADR 3.
 
 Each unfinished choreography has one timer. Progress only moves the deadline in the choreography's row. The timer locks
 that row when it fires, and schedules itself again if the deadline has moved.

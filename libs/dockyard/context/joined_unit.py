@@ -1,4 +1,4 @@
-"""A unit of work inside a transaction of the application's own SQLAlchemy session. See ADR 81.
+"""A unit of work inside a transaction of the application's own SQLAlchemy session. See ADR 25.
 
 The unit is a savepoint, and its buffered writes are sent before that savepoint is released. Its `after_commit`
 callbacks start sagas and fill caches from memory, so they must run only if those writes have committed. The session's

@@ -1,7 +1,7 @@
 """Fast execution of fixed SQL statements, directly on the asyncpg connection under SQLAlchemy.
 
 A fixed statement is a module-level `text()` constant. It is compiled once per process and prepared once per connection,
-which costs about half as much CPU as SQLAlchemy's execution layer (ADR 34). Use this module through
+which costs about half as much CPU as SQLAlchemy's execution layer (ADR 20). Use this module through
 `dockyard.db.connection`.
 """
 

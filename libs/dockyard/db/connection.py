@@ -43,7 +43,7 @@ class Connection:
     find the framework's tables under names such as `dockyard.events`, in whichever schema they are.
 
     This class sends BEGIN, COMMIT and ROLLBACK itself, so that either kind of statement can be the first, and so that
-    it sees the server's response to COMMIT. SQLAlchemy runs in autocommit mode inside that transaction (ADR 64).
+    it sees the server's response to COMMIT. SQLAlchemy runs in autocommit mode inside that transaction (ADR 20).
 
     Attributes:
         guard: Keeps the code in the transaction from committing by itself, for the framework's own use.

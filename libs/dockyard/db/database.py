@@ -46,7 +46,7 @@ SESSION_SETTINGS = {
     "standard_conforming_strings": "on",
     "idle_session_timeout": "0",
     "client_min_messages": "warning",
-    # A plan that was cached while a table was small would still scan the whole table when it has grown (ADR 64).
+    # A plan that was cached while a table was small would still scan the whole table when it has grown (ADR 20).
     "plan_cache_mode": "force_custom_plan",
 }
 # For a pool that runs only the framework's lookups by key. It plans each once, and with an index however small the

@@ -1,4 +1,4 @@
-"""The PostgreSQL schema `dockyard`, which has the framework's tables and both version tables. See ADR 82.
+"""The PostgreSQL schema `dockyard`, which has the framework's tables and both version tables. See ADR 21.
 
 The schema's comment names the one service that uses the database, and the schema of that service's own tables.
 """

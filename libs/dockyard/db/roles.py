@@ -1,7 +1,7 @@
 """The privileges of a service's database role, which owns nothing and can create nothing.
 
 Migrations run as a separate role, the owner. After each one, the owner gives the service's role what it needs on all
-tables. See ADR 78.
+tables. See ADR 21.
 """
 
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""The ORM session that handlers get, which can also tell what one invocation in a group changed. See ADR 60."""
+"""The ORM session that handlers get, which can also tell what one invocation in a group changed. See ADR 18."""
 
 from collections.abc import Sequence
 from datetime import date, datetime, timedelta

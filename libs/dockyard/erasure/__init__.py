@@ -27,7 +27,7 @@ forget.step(erase_action("hotels"), lambda run: run.input, name="erase-in-hotels
 ```
 
 Call the services in the direction in which messages carry the data. If a service subscribes to such messages from a
-later one, call it again at the end. See docs/how-to/erase-personal-data.md and ADR 79.
+later one, call it again at the end. See docs/how-to/erase-personal-data.md and ADR 29.
 """
 
 import lazy_loader

@@ -2,7 +2,7 @@
 
 An event gets its position when it is inserted, not when it commits. A reader that only tracked the highest position
 it had seen would permanently skip the events of a slower transaction. Readers therefore stop at a watermark, called
-the *settled* position, at or below which no new event can appear (ADR 3):
+the *settled* position, at or below which no new event can appear (ADR 8):
 
 1.  Before a statement inserts events, a trigger takes a shared advisory lock whose key is the sequence's last value.
     The transaction's events all get higher positions. The lock is released after the transaction has committed or

@@ -10,7 +10,7 @@ Where the handler's session names a live table with its schema, the name is repl
     schema.
 
 Queries see no change until step 3 commits. After a crash the schema remains, and the next attempt resumes from it. See
-ADR 27.
+ADR 8.
 """
 
 import re

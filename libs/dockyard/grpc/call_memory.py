@@ -1,4 +1,4 @@
-"""Limits on the memory that the calls of one gRPC server hold together (ADR 74)."""
+"""Limits on the memory that the calls of one gRPC server hold together (ADR 24)."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,7 @@
 """Multiplexing of action commands over long-lived gRPC streams, with results that may arrive in any order.
 
 A unary call costs both sides several times as much as a message on an open stream. Each stream reaches only one
-replica, so a small pool of streams is used round robin and renewed regularly. See ADR 32.
+replica, so a small pool of streams is used round robin and renewed regularly. See ADR 19.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Validation of the string fields of gRPC requests, with the same constraints as the REST API (ADR 39)."""
+"""Validation of the string fields of gRPC requests, with the same constraints as the REST API (ADR 33)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -3,7 +3,7 @@
     BEGIN;  claim the key;  the handler's statements;  store the result;  COMMIT
 
 A rejection rolls that transaction back. A second one claims the key again, and stores the rejection unless a duplicate
-or a compensation has come first. See ADR 60 and ADR 89.
+or a compensation has come first. See ADR 18.
 """
 
 import asyncio

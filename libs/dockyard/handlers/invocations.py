@@ -1,4 +1,4 @@
-"""Invoking the handlers of one transaction, so that an invocation that is refused leaves no writes. See ADR 60."""
+"""Invoking the handlers of one transaction, so that an invocation that is refused leaves no writes. See ADR 18."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext

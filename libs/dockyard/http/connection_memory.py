@@ -1,4 +1,4 @@
-"""A limit on the memory of the HTTP connections that wait for their clients (ADR 74).
+"""A limit on the memory of the HTTP connections that wait for their clients (ADR 24).
 
 uvicorn limits neither its connections nor their buffers together. Its protocol is wrapped here, through asyncio's
 `Protocol` interface only.

@@ -1,4 +1,4 @@
-"""A pool of outgoing HTTP connections, which sends httpx's requests with aiohttp. See ADR 35."""
+"""A pool of outgoing HTTP connections, which sends httpx's requests with aiohttp. See ADR 9."""
 
 import asyncio
 import base64

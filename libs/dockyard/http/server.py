@@ -1,4 +1,4 @@
-"""The HTTP server: unmodified uvicorn, running in the service's event loop beside gRPC (ADR 36)."""
+"""The HTTP server: unmodified uvicorn, running in the service's event loop beside gRPC (ADR 23)."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""The limits of WebSockets: their origin, their number, and the memory of their messages (ADR 80)."""
+"""The limits of WebSockets: their origin, their number, and the memory of their messages (ADR 23)."""
 
 import asyncio
 from collections.abc import Sequence

@@ -2,7 +2,7 @@
 
 A fingerprint has a digest of what the request means, which ignores the order of fields, keys and sets, and the fields
 that have their default. For a key from an `Idempotency-Key` header it also has a digest of the HTTP request, which is
-the same in every release. Requests are the same if either digest is. See ADR 61.
+the same in every release. Requests are the same if either digest is. See ADR 4.
 """
 
 import dataclasses

@@ -1,1 +1,1 @@
-"""The job queue, which does work later, and again if it fails. See ADR 90."""
+"""The job queue, which does work later, and again if it fails. See ADR 13."""

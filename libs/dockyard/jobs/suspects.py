@@ -2,7 +2,7 @@
 
 Work that kills its process, for example by using up its memory, raises no error. So the first attempt after a restart
 or a takeover is recorded before it begins, and the record is deleted when it ends in any way. A record that is still
-there belongs to a suspect. The ordinary path writes nothing. See ADR 90.
+there belongs to a suspect. The ordinary path writes nothing. See ADR 13.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """A bridge to Apache Kafka: export a topic's events, and import a Kafka topic into a handler.
 
-It needs the extra `dockyard[kafka]`. See docs/how-to/connect-to-kafka.md and ADR 85.
+It needs the extra `dockyard[kafka]`. See docs/how-to/connect-to-kafka.md and ADR 14.
 
 ```python
 kafka = KafkaBridge(service)

@@ -1,6 +1,6 @@
 """The publisher and subscriber interfaces that a message broker adapter implements.
 
-The broker is only a transport and may lose any of its data; the outbox is the source of truth (ADR 4). An event's
+The broker is only a transport and may lose any of its data; the outbox is the source of truth (ADR 7). An event's
 number is its position in its stream. The broker retains a contiguous range of each stream, so a gap means data loss. A
 new adapter must pass `tests/conformance/test_broker.py`.
 """

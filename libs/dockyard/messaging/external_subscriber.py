@@ -1,4 +1,4 @@
-"""External subscribers, which pass events to an outside system while no database connection is held. See ADR 84.
+"""External subscribers, which pass events to an outside system while no database connection is held. See ADR 14.
 
 The service's consumer copies each event to the subscriber's queue in the database. An outage of the outside system
 therefore fills only that queue, and holds back neither the stream nor the publisher's outbox.

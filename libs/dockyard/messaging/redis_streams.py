@@ -1,9 +1,9 @@
 """The message broker adapter for Redis Streams.
 
-An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 4.
+An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 7.
 
 Every key has one writer, so that each service can have a Redis user with its own keys. The publisher writes the stream
-and its metadata, and each consumer group writes its offset and its verification request. See ADR 75.
+and its metadata, and each consumer group writes its offset and its verification request. See ADR 7.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""Ports and gRPC connections: binding, options, mTLS credentials, and the handover to the next process (ADR 22)."""
+"""Ports and gRPC connections: binding, options, mTLS credentials, and the handover to the next process (ADR 26)."""
 
 import ctypes
 import os

@@ -1,6 +1,6 @@
 """The API that every participant provides: `dockyard.v1.ParticipantService`.
 
-Coordinators send commands over a stream, on which each result is returned as soon as it is ready. See ADR 32.
+Coordinators send commands over a stream, on which each result is returned as soon as it is ready. See ADR 19.
 """
 
 import asyncio

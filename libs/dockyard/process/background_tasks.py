@@ -2,7 +2,7 @@
 
 A failure in one task only delays that task. The process exits only on errors that the caller declares fatal, because
 restarting the task in the same process could never fix them. A task that expects outages of the database or the broker
-retries them itself, with `retry_forever`. See ADR 13.
+retries them itself, with `retry_forever`. See ADR 26.
 """
 
 import asyncio

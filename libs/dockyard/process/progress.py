@@ -1,7 +1,7 @@
 """Detection of stuck workers: those whose current round of work has lasted longer than all of its timeouts allow.
 
 A round that fails, as in a database outage, has ended and does not count. A stuck worker is a fault of this process
-alone, so it fails the readiness check. See ADR 13.
+alone, so it fails the readiness check. See ADR 26.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,4 @@
-"""The stop signals of a service process, and the deadline by which it exits whatever hangs. See ADR 22.
+"""The stop signals of a service process, and the deadline by which it exits whatever hangs. See ADR 26.
 
 Both are handled in threads, because the event loop may be what hangs. Python runs a signal handler only in the main
 thread, but writes the signal's number to the wake-up descriptor at once.

@@ -1,4 +1,4 @@
-"""A budget for the memory that requests hold, which no single caller can use up (ADR 74)."""
+"""A budget for the memory that requests hold, which no single caller can use up (ADR 24)."""
 
 import gc
 from collections import Counter

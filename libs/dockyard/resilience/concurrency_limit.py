@@ -16,7 +16,7 @@ from dockyard.clock import Clock
 
 # The latency target, as a multiple of the no-load latency. Throughput peaks with large batches, which take longer.
 LATENCY_TOLERANCE = 10.0
-# A lower limit makes batches too small: a fixed limit of 32 gave 72 % of the peak throughput (ADR 19).
+# A lower limit makes batches too small: a fixed limit of 32 gave 72 % of the peak throughput (ADR 10).
 LIMIT_MIN = 48
 # Work that takes this many times the target is waiting for something else, such as a slow provider, and loses its slot.
 EXPIRY_FACTOR = 2.0

@@ -1,4 +1,4 @@
-"""The default rate limit of every authenticated route and gRPC method. See ADR 76.
+"""The default rate limit of every authenticated route and gRPC method. See ADR 30.
 
 It protects the process that serves the request, so each replica counts in its own memory, without a round trip.
 """

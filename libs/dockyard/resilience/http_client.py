@@ -1,4 +1,4 @@
-"""An httpx client with a deadline, retries, a circuit breaker and a bulkhead. See ADR 35.
+"""An httpx client with a deadline, retries, a circuit breaker and a bulkhead. See ADR 9.
 
 Example:
     ```python

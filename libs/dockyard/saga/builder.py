@@ -722,7 +722,7 @@ class Saga(Generic[InputT]):
 
         Each action before the pivot runs in a prepared transaction, which holds its locks until the decision. Prepares
         run one at a time, even in a `parallel` block: declare them in the same order in all sagas to avoid deadlocks.
-        The pivot must be local, and the saga cannot wait. See ADR 10.
+        The pivot must be local, and the saga cannot wait. See ADR 2.
 
         Args:
             concurrency_max: The number of instances that each replica runs at once. The others wait without locks.

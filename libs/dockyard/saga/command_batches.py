@@ -3,7 +3,7 @@
 Commands that arrive while a call is in flight form the next batch. They reach the participant together, so its groups
 stay large. With one unary call for each command, a saga across four services costs 1.7 to 2 times the CPU at 16 and 64
 clients, and 1.1 times with one client. Without the cohorts in which sagas start (`dockyard.batching.cohorts`), it
-costs about 1.3 times at 16 clients. See ADR 32.
+costs about 1.3 times at 16 clients. See ADR 19.
 """
 
 import asyncio

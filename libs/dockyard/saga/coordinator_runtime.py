@@ -387,7 +387,7 @@ class CoordinatorRuntime:
         tx.after_commit(self.scheduler.poll_soon)
 
     async def wake_or_resume(self, tx: Transaction, saga_ids: Sequence[str]) -> None:
-        """Wake sagas whose participant has the result of an outside call, and resume those that are parked (ADR 77).
+        """Wake sagas whose participant has the result of an outside call, and resume those that are parked (ADR 12).
 
         This sets a flag in each saga's row, which also covers a saga that is parked just afterwards.
         """

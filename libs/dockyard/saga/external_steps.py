@@ -1,4 +1,4 @@
-"""External steps, each of which is an external action of the coordinator's own service. See ADR 83.
+"""External steps, each of which is an external action of the coordinator's own service. See ADR 12.
 
 The action has no request. Its functions get their run from the saga that is attempting the step. Recovery reads the
 saga's row and log instead, so any replica can repeat a call, and the saga's input is not copied to another table.

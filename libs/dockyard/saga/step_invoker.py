@@ -387,7 +387,7 @@ def _with_request(activity: Activity, state: SagaState, attempt: ActivityAttempt
 
     Raises:
         RejectedError: If the function fails. This attempt sends nothing, but an earlier one may have been sent. The
-            rejection is therefore not stored, and the state machine decides if the step needs compensating (ADR 57).
+            rejection is therefore not stored, and the state machine decides if the step needs compensating (ADR 5).
     """
     assert attempt.run is not None
     if isinstance(activity, WaitActivity):

@@ -1,4 +1,4 @@
-"""The search for the steps of another saga that an `undo` step must reverse. See ADR 87.
+"""The search for the steps of another saga that an `undo` step must reverse. See ADR 4.
 
 The other saga's log has its items, and `saga_versions` has the names of the steps that it started with. An `undo` that
 cannot be sure to have every key fails, so its saga retries and is then parked.

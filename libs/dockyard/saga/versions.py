@@ -1,7 +1,7 @@
 """The stored steps of each saga version, which decide whether a replica may start and which sagas it may run.
 
 Each saga's row has the hash of the steps that it started with, and the table `saga_versions` has the steps for each
-hash. The rows of `saga_versions` never change, so a replica reads them only at startup. See ADR 62.
+hash. The rows of `saga_versions` never change, so a replica reads them only at startup. See ADR 16.
 """
 
 import hashlib

@@ -1,7 +1,7 @@
 """Waiting steps: the table `saga_waits`, in whose rows a signal and a timeout compete, and waking a saga.
 
 A waiting step answers like a participant. Its first attempt fixes the deadline, by the database's clock. An attempt
-returns the signal, or times out, or is pending, and the saga is then suspended. See ADR 69.
+returns the signal, or times out, or is pending, and the saga is then suspended. See ADR 11.
 
 No wake-up is lost between that attempt and the suspension. If the saga is not suspended yet, `wake` sets its `wake_at`,
 and a suspension keeps the earlier of the two times.

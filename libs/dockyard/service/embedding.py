@@ -1,4 +1,4 @@
-"""A service inside an application that has its own server, such as an existing FastAPI app. See ADR 81.
+"""A service inside an application that has its own server, such as an existing FastAPI app. See ADR 25.
 
 The application owns the process: its signals, its logging, its garbage collector and its public port. The service adds
 its background tasks, and the admin and gRPC ports, which all of the server's workers share.

@@ -1,7 +1,7 @@
 """The lifecycle of a service process: startup, serving, graceful shutdown and exit codes.
 
 A running service stops only on a signal, or on an error that restarting a background task cannot fix (see
-`dockyard.process.background_tasks`). A startup failure is reported in one sentence. See ADR 13 and ADR 22.
+`dockyard.process.background_tasks`). A startup failure is reported in one sentence. See ADR 26.
 
 Exit codes: 0 for a requested shutdown, 2 for invalid settings, 3 for a problem in the environment (a port, the database
 or its schema), and 1 for anything else, including a shutdown that hung (see `dockyard.process.shutdown_watchdog`).

@@ -1,7 +1,7 @@
 """The Helm chart's values, and the means by which one template yields both a manifest and a Helm template.
 
 A template that the chart shares with kustomize reads the chart's values. For kustomize it gets their defaults. For the
-chart it gets a `HelmExpression`, which leaves each substitution and each `when` block to Helm (ADR 50).
+chart it gets a `HelmExpression`, which leaves each substitution and each `when` block to Helm (ADR 35).
 """
 
 from collections.abc import Callable

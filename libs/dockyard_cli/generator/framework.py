@@ -1,4 +1,4 @@
-"""The source of the framework in a generated project: a wheel in its directory `vendor`, a path or a URL (ADR 47)."""
+"""The source of the framework in a generated project: a wheel in its directory `vendor`, a path or a URL (ADR 34)."""
 
 import base64
 import hashlib

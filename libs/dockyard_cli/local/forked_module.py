@@ -1,7 +1,7 @@
 """Fast starts of the supervisor's Python children.
 
 A new interpreter spends most of a service's start on imports. The supervisor can instead import the framework once, and
-fork each service from itself. The child still imports the service's own code and reads its own settings. See ADR 65.
+fork each service from itself. The child still imports the service's own code and reads its own settings. See ADR 34.
 """
 
 import gc

@@ -50,7 +50,7 @@ SETTINGS = {
     "jit": "off",
     # The usual value for SSDs. With the default of 4, PostgreSQL scans tables of a few thousand rows for a dozen keys.
     "random_page_cost": "1.1",
-    # Lookups by key need no detailed statistics (ADR 64), and collecting them occupies a core for seconds.
+    # Lookups by key need no detailed statistics (ADR 20), and collecting them occupies a core for seconds.
     "default_statistics_target": "10",
     "log_line_prefix": "%m [%p] %d ",
 }

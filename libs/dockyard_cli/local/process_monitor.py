@@ -1,6 +1,6 @@
 """Supervision of one child process: readiness and liveness probes, restarts and graceful shutdown.
 
-A process that exits or hangs is restarted with exponential backoff. See ADR 13.
+A process that exits or hangs is restarted with exponential backoff. See ADR 26.
 """
 
 import asyncio

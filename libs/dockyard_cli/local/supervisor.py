@@ -5,7 +5,7 @@ starts the services. At shutdown it stops each service before those that it call
 
 The supervisor runs inside `dockyard up`, or in the background (see `dockyard_cli.local.detached_supervisor`). If it is
 killed, Linux terminates its children (see `dockyard_cli.local.child_process`). After startup it survives process
-crashes and disk errors: it keeps its state in memory and retries saving it. See ADR 13.
+crashes and disk errors: it keeps its state in memory and retries saving it. See ADR 26.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Model of one external action that an outside system decides later, for the model checker. See ADR 72.
+"""Model of one external action that an outside system decides later, for the model checker. See ADR 11.
 
 The production `StepRecords.state` and `decide` choose each call. The transactions around them are modelled after
 `CallRecorder`, and the order of the steps after `ExternalExecutor`. Each transaction and each call is one transition,

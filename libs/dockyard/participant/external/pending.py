@@ -1,4 +1,4 @@
-"""Pending calls: actions that an outside system has accepted, and decides later. See ADR 72.
+"""Pending calls: actions that an outside system has accepted, and decides later. See ADR 11.
 
 A pending call is its row in `external_calls`, with a deadline, and its job is the next poll. A refresh makes the poll
 due, and increments a counter in the row. A call that began before the increment may have read the outside system's old

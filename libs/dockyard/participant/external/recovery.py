@@ -1,4 +1,4 @@
-"""The jobs of an external action: calls that an event has started, calls in doubt, and polls. See ADR 77.
+"""The jobs of an external action: calls that an event has started, calls in doubt, and polls. See ADR 12.
 
 Each row of `external_calls` has one job, which is added and deleted with it. A call that finishes at its caller's first
 attempt is therefore never claimed. Only the job's attempts count as failures, however often a caller retries.

@@ -1,4 +1,4 @@
-"""The admin routes with which an operator states the outcome of a failing call to an outside system. See ADR 77.
+"""The admin routes with which an operator states the outcome of a failing call to an outside system. See ADR 12.
 
 Such calls are listed and retried as dead letters, and share their log of actions.
 """
