@@ -18,7 +18,7 @@ from dockyard import IdempotencyKey, RecordedEvent, UnavailableError, anonymous,
 from dockyard.http import StrictJsonRoute, parse_prefer_wait
 from dockyard.request import Priority
 from dockyard.resilience import priority
-from order import erasure, read_model, submission
+from order import api_common, erasure, read_model
 from order.availability import availability
 from order.domain import Order, OrderRequest, OrderStatus
 from order.ownership import get_accessible_order
@@ -154,8 +154,8 @@ async def place_order(
     """
     order_request = msgspec.convert({**order.model_dump(), "customer_id": current_customer_id()}, OrderRequest)
     # Not a dependency, because FastAPI would run it for an invalid order too, which must use no quota.
-    async with submission.use_order_quota(key) as quota_headers:
-        placed, is_replay = await submission.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
+    async with api_common.use_order_quota(key) as quota_headers:
+        placed, is_replay = await api_common.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
     response.headers.update(quota_headers)
     response.headers[REPLAYED_HEADER] = "true" if is_replay else "false"
     response.status_code = 201 if placed.is_decided else 202
@@ -176,7 +176,7 @@ async def cancel_order(
     Returns 200 if the order is cancelled, otherwise 202. With `Prefer: wait=N`, waits up to N seconds for the
     outcome.
     """
-    order = await submission.cancel(order_id, cancel.reason, key, parse_prefer_wait(prefer))
+    order = await api_common.cancel(order_id, cancel.reason, key, parse_prefer_wait(prefer))
     response.status_code = 200 if order.status is OrderStatus.CANCELLED else 202
     return _respond_to_write(request, response, order)
 

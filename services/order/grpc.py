@@ -11,7 +11,7 @@ from dockyard import RecordedEvent
 from dockyard.auth import allow_anyone, allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
-from order import erasure, read_model, submission
+from order import api_common, erasure, read_model
 from order.availability import availability
 from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest
 from order.ownership import get_accessible_order
@@ -38,14 +38,14 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
             current_customer_id(), lines, Address(**address), request.coordination or ORCHESTRATED
         )
         card_token, (key, wait_seconds) = ID.check("card_token", request.card_token), _write_options(request)
-        async with submission.use_order_quota(key):
-            order, _ = await submission.place(order_request, card_token, key, wait_seconds)
+        async with api_common.use_order_quota(key):
+            order, _ = await api_common.place(order_request, card_token, key, wait_seconds)
         return order_pb2.PlaceOrderResponse(**_with_position(order))
 
     @allow_users()
     async def CancelOrder(self, request: order_pb2.CancelOrderRequest, context: Any) -> order_pb2.CancelOrderResponse:
         order_id, reason = ID.check("order_id", request.order_id), request.reason or DEFAULT_CANCEL_REASON
-        order = await submission.cancel(order_id, reason, *_write_options(request))
+        order = await api_common.cancel(order_id, reason, *_write_options(request))
         return order_pb2.CancelOrderResponse(**_with_position(order))
 
     @allow_users()

@@ -1,6 +1,6 @@
 """The write side: the commands that place and cancel an order, and the subscriber that marks it as shipped.
 
-The APIs call them through `order.submission`, which adds the limits.
+The APIs call them through `order.api_common`, which adds the limits.
 """
 
 import logging

@@ -10,7 +10,6 @@ from typing import Any, Generic, Never, TypeVar, cast, get_type_hints
 from sqlalchemy import text
 
 from dockyard.batching.cohorts import CohortScheduler
-from dockyard.commands.key_purge import KeepKeys, KeyPurge, start_key_purge
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.transaction_guard import refuse_inside_transaction
@@ -28,6 +27,7 @@ from dockyard.idempotency.barrier import (
     check_key,
 )
 from dockyard.idempotency.fingerprints import Fingerprint, fingerprint_of, with_http_digest
+from dockyard.idempotency.key_purge import KeepKeys, KeyPurge, start_key_purge
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.idempotency.results import (
     NO_EFFECT,

@@ -44,6 +44,7 @@ ItemT = TypeVar("ItemT")
 OutcomeT = TypeVar("OutcomeT")
 
 # Claims the keys of some invocations, runs their handlers and stores their results, and returns one outcome for each.
+# Examples are `CommandHandler._run` and `ActionHandler._run`.
 TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]]
 
 GROUP_SIZE_MAX = 128

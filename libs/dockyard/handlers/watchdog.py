@@ -35,7 +35,7 @@ class Invocation(Generic[R]):
 
     Attributes:
         name: The function's name, for logs and errors.
-        function: Calls it with its arguments.
+        function: Calls it with its arguments, for example through `ActionHandler._perform`.
         timeout_seconds: None selects the setting `handler_timeout_seconds`.
         variables: The caller's context variables. The function gets a copy.
     """

@@ -15,7 +15,6 @@ import msgspec
 from sqlalchemy import text
 
 from dockyard.commands.command_handler import key_claim_request
-from dockyard.commands.key_purge import start_key_purge
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
@@ -24,6 +23,7 @@ from dockyard.handlers.signatures import name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.idempotency.barrier import FirstAttemptVerdict
 from dockyard.idempotency.fingerprints import Fingerprint
+from dockyard.idempotency.key_purge import start_key_purge
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.jobs.retry_rule import InterruptedTooOftenError
 from dockyard.jobs.suspects import UNGUARDED, Suspects

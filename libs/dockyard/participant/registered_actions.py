@@ -9,7 +9,6 @@ from sqlalchemy import text
 
 from dockyard.clock import is_sortable_id
 from dockyard.commands.command_handler import bind_key, key_transaction_id
-from dockyard.commands.key_purge import ActionKeyPurge, start_action_key_purge, start_key_purge
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
@@ -18,6 +17,7 @@ from dockyard.errors import PermissionDeniedError, StartupError, TransactionExpi
 from dockyard.handlers.executor import HandlerOptions
 from dockyard.handlers.signatures import check_handler, decorator_name, name_of
 from dockyard.idempotency.barrier import CLIENT_KEY_PREFIX, LOCAL_STEP_PREFIX, Operation
+from dockyard.idempotency.key_purge import ActionKeyPurge, start_action_key_purge, start_key_purge
 from dockyard.idempotency.results import NO_EFFECT, StoredResult, encode_result
 from dockyard.participant.action import Action, ActionLabels
 from dockyard.participant.action_command import ActionCommand

@@ -14,11 +14,11 @@ from collections.abc import AsyncGenerator, Sequence
 from sqlalchemy import text
 
 from dockyard.clock import min_id_at
-from dockyard.commands.key_purge import start_purge
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeTask
 from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.idempotency.key_purge import start_purge
 from dockyard.participant.termination import CoordinatorDirectory
 
 # Extends the range of ids in which a missing row may have been purged. The watermark never moves back.

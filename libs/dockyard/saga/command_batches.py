@@ -54,7 +54,7 @@ VOTE_DEADLINE_FRACTION = 0.9
 
 # A command's encoded result, or its error.
 CommandOutcome = bytes | DockyardError
-# The result of a command that the participant reports as slow is a future.
+# In a service, this is `_CommandStreams.send`. The result of a command that is reported as slow is a future.
 SendCommands = Callable[
     [Sequence[participant_pb2.Command], float],
     Awaitable[Sequence["participant_pb2.Result | asyncio.Future[participant_pb2.Result]"]],

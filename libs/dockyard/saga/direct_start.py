@@ -11,12 +11,12 @@ from sqlalchemy import text
 
 from dockyard.batching.batcher import Batcher
 from dockyard.commands.command_handler import key_transaction_id, load_key_results
-from dockyard.commands.key_purge import KeyPurge, start_key_purge
 from dockyard.context.framework_context import FrameworkContext, write_own_rows
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.errors import UnavailableError
 from dockyard.idempotency.fingerprints import Fingerprint, fingerprint_of, with_http_digest
+from dockyard.idempotency.key_purge import KeyPurge, start_key_purge
 from dockyard.idempotency.results import StoredResult, key_reused_error
 from dockyard.request.metadata import callers_key, report_command
 from dockyard.saga.compiler import CompiledSaga

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from dockyard import IdempotencyKeyReusedError, SagaStatus, ServiceSettings
-from dockyard.commands.key_purge import KeyPurge
+from dockyard.idempotency.key_purge import KeyPurge
 from dockyard.request.caller import Caller
 from dockyard.request.metadata import RequestMetadata, use_request_metadata
 from tests.integration.coordinator.trips import BROKEN, FakeParticipant, TripRequest, Trips

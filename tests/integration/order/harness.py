@@ -81,7 +81,7 @@ class OrderHarness:
         """Request an order's cancellation as its customer. Return its new status or the error code."""
         try:
             with called_by("ada"):
-                return str((await self.package.submission.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
+                return str((await self.package.api_common.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
         except DockyardError as error:
             return error.code
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from dockyard.commands.key_purge import start_key_purge
 from dockyard.handlers.executor import Executor
-from order import naive, submission
+from dockyard.idempotency.key_purge import start_key_purge
+from order import api_common, naive
 from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
 from order.saga import sagas
 from tests.conftest import DatabaseFactory
@@ -17,7 +17,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 async def place(key: str, wait_seconds: float = 0) -> Order:
     request = OrderRequest("ada", (OrderLine("lamp", 1),), ADDRESS, ORCHESTRATED)
-    return (await submission.place(request, "tok_ok", key, wait_seconds)).order
+    return (await api_common.place(request, "tok_ok", key, wait_seconds)).order
 
 
 async def test_an_expired_key_is_kept_until_its_order_is_decided(orders: OrderHarness) -> None:

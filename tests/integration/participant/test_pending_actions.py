@@ -22,9 +22,9 @@ from dockyard import (
 )
 from dockyard.admin.audit_trail import read_trail
 from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS
-from dockyard.commands.key_purge import ActionKeyPurge
 from dockyard.errors import StartupError
 from dockyard.idempotency.barrier import Operation
+from dockyard.idempotency.key_purge import ActionKeyPurge
 from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.process.failpoints import arm

@@ -10,9 +10,9 @@ import pytest
 from dockyard import ExecutionMode, Service, Transaction, UnavailableError
 from dockyard.admin.audit_trail import read_trail
 from dockyard.clock import SystemClock, sortable_id
-from dockyard.commands.key_purge import KeyPurge, start_action_key_purge, start_key_purge
 from dockyard.db.purge import BATCH_SIZE_MAX
 from dockyard.idempotency.barrier import Operation
+from dockyard.idempotency.key_purge import KeyPurge, start_action_key_purge, start_key_purge
 from dockyard.participant.retention import DistributedTransactionPurge, start_transaction_purge
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, block, reserve, walk_in

@@ -5,11 +5,11 @@ from typing import Any
 import httpx
 import pytest
 
-from dockyard.commands.key_purge import start_action_key_purge, start_key_purge
 from dockyard.db import find_schema_differences
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
 from dockyard.grpc.client import call_unary
 from dockyard.http import encode_page_token
+from dockyard.idempotency.key_purge import start_action_key_purge, start_key_purge
 from dockyard.v1 import participant_pb2
 from payment import handlers
 from payment.domain import derive_payment_id
