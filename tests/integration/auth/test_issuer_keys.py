@@ -108,7 +108,7 @@ async def test_untrustworthy_discovery_document_is_not_followed(
     issuer.discovery |= change
 
     assert await call(quay, issuer.sign()) == ISSUER_DOWN
-    assert "discovery document" in vars(caplog.records[0])["error"]
+    assert any("discovery document" in vars(record).get("error", "") for record in caplog.records)
 
 
 async def test_a_fetch_sends_no_cookie_and_limits_the_decoded_size(

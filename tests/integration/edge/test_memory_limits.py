@@ -238,7 +238,8 @@ async def test_stalled_http_clients_are_disconnected_and_others_are_served(start
     async with Piers().serving as client, in_thread(open_connections(client.base_url.port or 0, [start] * 100)) as held:
 
         async def are_some_closed() -> bool:
-            return count_open(held) < 70
+            # If all requests arrive at once, only 32 are admitted. The others get 429, and their idle connections stay.
+            return count_open(held) < 75
 
         await until(are_some_closed)
         assert (await client.get("/readyz")).is_success

@@ -163,6 +163,9 @@ async def serve_stub(
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         header_block = await reader.readuntil(b"\r\n\r\n")
+        if b" HTTP/1.1\r\n" not in header_block:  # Another test's gRPC client may still call this port.
+            writer.close()
+            return
         if request_headers is not None:
             request_headers.append(header_block)
         length = re.search(rb"\r\ncontent-length: (\d+)", header_block.lower())
