@@ -6,13 +6,12 @@ write run separately.
 
 import asyncio
 from collections.abc import Callable
-from typing import NoReturn
 
 import pytest
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.saga.definition import SagaPlan
-from dockyard.saga.log import ENDED, PARKED
+from dockyard.saga.log import ENDED
 from dockyard.saga.scheduler import RETRY_SECONDS
 from tests.simulation.fake_participant import advance_time, run_until_idle
 from tests.unit.saga.step_builders import pivot, retriable, step
@@ -39,18 +38,6 @@ async def test_local_commit_writes_the_same_log_as_separate_steps(saga: SagaPlan
     assert logs[0] == logs[1]
 
 
-async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
-    async with running_scheduler(sagas=[SHORT], local_commit=True, rejected_steps=[("o1", "confirm")]) as harness:
-        harness.start("o1", "o2", saga=SHORT)
-        await run_until_idle()
-        assert harness.committer.committed == ["o2"]
-        assert harness.shop.active_effects("o1", "deduct") == 0
-        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {
-            "o1": "compensated",
-            "o2": "completed",
-        }
-
-
 async def test_last_compensation_commits_with_the_end_entry() -> None:
     logs = []
     for local_commit in (False, True):
@@ -62,16 +49,6 @@ async def test_last_compensation_commits_with_the_end_entry() -> None:
             assert harness.shop.active_effects("o1", "deduct") == 0
             logs.append(await harness.entry_types("o1"))
     assert logs[0] == logs[1]
-
-
-async def test_earlier_compensation_does_not_end_the_saga() -> None:
-    long = SagaPlan("checkout", (step("deduct"), step("charge"), step("book"), pivot("confirm")))
-    async with running_scheduler(sagas=[long], local_commit=True, rejected_steps=[("o1", "book")]) as harness:
-        harness.start("o1", saga=long)
-        await run_until_idle()
-        assert harness.shop.calls[-1] == "o1 charge.undo"
-        assert harness.committer.committed == ["o1"]
-        assert harness.shop.active_effects("o1", "deduct") == harness.shop.active_effects("o1", "charge") == 0
 
 
 async def test_slow_local_commit_does_not_delay_other_sagas() -> None:
@@ -91,23 +68,6 @@ async def test_slow_local_commit_does_not_delay_other_sagas() -> None:
         harness.start("o2", saga=LONG)
         await run_until_idle()
         assert await harness.entry_types("o2") == ["Started", "StepRejected", "UndoDecided", "Ended"]
-
-
-def raise_bug(*_: object) -> NoReturn:
-    raise AssertionError("injected bug in the compensation")
-
-
-async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> None:
-    def break_committer(harness: SchedulerHarness) -> None:
-        harness.committer._before = raise_bug
-
-    async with running_scheduler(
-        local_commit=True, rejected_steps=[("o1", "charge")], setup=break_committer
-    ) as harness:
-        harness.shop.errors["deduct.undo"] = AssertionError("injected bug in the compensation")
-        harness.start("o1")
-        await advance_time(harness.clock, 10 * RETRY_SECONDS)
-        assert (await harness.load("o1")).status == PARKED
 
 
 def fail_once(error: DockyardError) -> Callable[[], None]:

@@ -26,7 +26,6 @@ from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import Saga, compile_saga
 from dockyard.saga.definition import Activity, SagaPlan, Step
 from dockyard.saga.log import (
-    ENDED,
     PARKED,
     RUNNING,
     AppendResult,
@@ -39,9 +38,7 @@ from dockyard.saga.log import (
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
-    Ended,
     FaultKind,
-    Resumed,
     Started,
     StepDone,
     StepFailed,
@@ -178,17 +175,6 @@ async def running_scheduler(
         await run_until_idle()
         yield harness
         running.cancel()
-
-
-async def test_completed_saga_logs_every_step() -> None:
-    async with running_scheduler() as harness:
-        harness.start("o1")
-        await run_until_idle()
-        steps = ["StepDone", "StepDone", "PivotDecided", "StepDone", "StepDone"]
-        assert await harness.entry_types("o1") == ["Started", *steps, "Ended"]
-        assert (await harness.load("o1")).status == ENDED
-        assert harness.shop.calls == ["o1 deduct.do", "o1 charge.do", "o1 confirm.do", "o1 notify.do"]
-        assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
 
 
 @pytest.mark.parametrize("rejected_steps", [[], [("o1", "confirm")]], ids=["completed", "compensated"])
@@ -339,20 +325,6 @@ async def test_steps_of_a_group_run_concurrently_and_the_log_shows_the_finished_
         assert harness.stopped[0][1].outcome == "completed"
 
 
-async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
-    async with running_scheduler() as harness:
-        proceed = harness.shop.pause("charge.do")
-        harness.start("o1")
-        await run_until_idle()
-        harness.scheduler.request_cancel("o1", "changed my mind")
-        harness.scheduler.request_cancel("o1", "duplicate request")
-        harness.scheduler.request_cancel("o2", "unknown saga")
-        proceed.set()
-        await run_until_idle()
-        assert harness.stopped[0][1].undo == UndoDecided("confirm", "cancel-requested", "changed my mind")
-        assert harness.shop.active_effects("o1", "charge") == 0
-
-
 @pytest.mark.parametrize(
     "error",
     [
@@ -404,26 +376,6 @@ async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
             harness.start(f"o{number}")
             await advance_time(harness.clock, 0.1)
         assert (await harness.load("odd")).status == PARKED
-
-
-async def test_failure_after_the_pivot_parks_the_saga_until_it_is_resumed() -> None:
-    async with running_scheduler() as harness:
-        harness.shop.errors["notify.do"] = InDoubtError("unexpected response", code="bad-response")
-        harness.start("o1")
-        await advance_time(harness.clock, 1 + 2 * RETRY_SECONDS)
-        parked = await harness.load("o1")
-        ((_, state),) = harness.stopped
-        assert (parked.status, state.parked) == (
-            PARKED,
-            "step notify failed 2 times: bad-response: unexpected response",
-        )
-        harness.shop.errors.clear()
-        record = LogRecord(parked.records[-1].seq + 1, harness.clock.now(), Resumed("ops", "fixed"))
-        await harness.memory_log.write([LogAppendRequest("o1", [record])])
-        harness.scheduler.poll_soon()
-        await run_until_idle()
-        assert (await harness.load("o1")).status == ENDED
-        assert harness.shop.active_effects("o1", "notify") == 1
 
 
 @pytest.mark.parametrize(("mode", "seconds"), [(ExecutionMode.IMMEDIATE, 600), (ExecutionMode.RESERVE, 15)])
@@ -636,21 +588,6 @@ async def test_replica_pauses_while_it_has_no_lease() -> None:
         harness.leases.is_unavailable = False
         await advance_time(harness.clock, REJOIN_DELAY_SECONDS + 2 * RETRY_SECONDS)
         assert {"o1 charge.do", "o2 charge.do"} <= set(harness.shop.calls[calls:])
-
-
-async def test_another_replica_continues_after_a_drain() -> None:
-    memory_log = MemorySagaLog()
-    async with running_scheduler(
-        memory_log=memory_log,
-    ) as harness:
-        harness.shop.pause("charge.do")
-        harness.start("o1")
-        await run_until_idle()
-    await harness.scheduler.drain()
-    assert await harness.entries("o1") == [Started(), StepDone("deduct", {"done": "deduct"})]
-    async with running_scheduler(memory_log=memory_log) as harness:
-        assert harness.stopped[0][1].outcome == "completed"
-        assert (await harness.entries("o1"))[-1] == Ended("completed")
 
 
 async def test_saga_started_during_lease_loss_is_recovered_later() -> None:

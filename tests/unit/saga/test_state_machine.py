@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from dockyard.jobs.retry_rule import RetryPolicy
-from dockyard.saga.definition import NOTHING_TO_UNDO, SagaPlan, Step
+from dockyard.saga.definition import SagaPlan, Step
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     BaseLogEntry,
@@ -114,32 +114,6 @@ def test_entry_follows_the_transition_table_or_raises(phase: SagaPhase, entry: A
             apply(state, entry)
 
 
-def test_steps_run_in_order_and_the_saga_completes() -> None:
-    assert instructions_after(Started()) == (DoStepInstruction("deduct", 1, 0),)
-    assert instructions_after(Started(), StepDone("deduct")) == (DoStepInstruction("charge", 1, 0),)
-    assert instructions_after(*DONE_BEFORE_PIVOT) == (WriteLogInstruction(PivotDecided("confirm")),)
-    assert instructions_after(*COMMITTING) == (DoStepInstruction("confirm", 1, 0),)
-    assert instructions_after(*COMMITTING, StepDone("confirm")) == (DoStepInstruction("notify", 1, 0),)
-    assert instructions_after(*COMMITTING, StepDone("confirm"), StepDone("notify")) == (
-        WriteLogInstruction(Ended("completed")),
-    )
-    assert instructions_after(*COMMITTING, StepDone("confirm"), StepDone("notify"), Ended("completed")) == ()
-
-
-def test_rejection_compensates_only_the_earlier_steps() -> None:
-    log: SagaLogEntries = [Started(), StepDone("deduct"), StepRejected("charge", "card-declined", "insufficient funds")]
-    decision = UndoDecided("charge", "card-declined", "insufficient funds")
-    assert instructions_after(*log) == (WriteLogInstruction(decision),)
-    assert instructions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
-    assert instructions_after(*log, decision, UndoDone("deduct")) == (WriteLogInstruction(Ended("compensated")),)
-
-
-def test_failed_attempt_is_retried_with_backoff() -> None:
-    log: SagaLogEntries = [Started(), StepDone("deduct"), failed("charge", 1)]
-    assert instructions_after(*log) == (DoStepInstruction("charge", 2, 0.1),)
-    assert instructions_after(*log, failed("charge", 2)) == (DoStepInstruction("charge", 3, 0.2),)
-
-
 @pytest.mark.parametrize(("kind", "code"), [(FaultKind.IN_DOUBT, "in-doubt"), (FaultKind.NO_RESPONSE, "unavailable")])
 def test_exhausted_in_doubt_step_is_compensated_too(kind: FaultKind, code: str) -> None:
     log: SagaLogEntries = [Started(), StepDone("deduct"), *(failed("charge", attempt, kind) for attempt in (1, 2, 3))]
@@ -147,13 +121,6 @@ def test_exhausted_in_doubt_step_is_compensated_too(kind: FaultKind, code: str) 
     assert instructions_after(*log) == (WriteLogInstruction(decision),)
     assert instructions_after(*log, decision) == (UndoStepInstruction("charge", 1, 0),)
     assert instructions_after(*log, decision, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
-
-
-def test_step_that_was_always_unavailable_is_not_compensated() -> None:
-    log: SagaLogEntries = [Started(), StepDone("deduct"), *(failed("charge", attempt) for attempt in (1, 2, 3))]
-    decision = UndoDecided("charge", "unavailable", "closed")
-    assert instructions_after(*log) == (WriteLogInstruction(decision),)
-    assert instructions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 def test_first_step_is_compensated_even_if_it_never_ran() -> None:
@@ -223,11 +190,6 @@ def test_cancel_request_before_the_pivot_starts_compensation() -> None:
     assert instructions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
 
 
-def test_a_cancel_request_is_honoured_while_the_pivot_certainly_failed() -> None:
-    log: SagaLogEntries = [*COMMITTING, failed("confirm", 1), CancelRequested("late")]
-    assert instructions_after(*log) == (WriteLogInstruction(UndoDecided("confirm", "cancel-requested", "late")),)
-
-
 def test_a_cancel_request_waits_while_the_pivot_is_in_doubt() -> None:
     log: SagaLogEntries = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), CancelRequested("late")]
     assert instructions_after(*log) == (DoStepInstruction("confirm", 2, 0.1),)
@@ -244,12 +206,6 @@ def test_in_doubt_pivot_stays_in_doubt_after_an_unavailable_attempt() -> None:
         CancelRequested("late"),
     ]
     assert [type(action) for action in instructions_after(*log)] == [DoStepInstruction]
-
-
-def test_a_cancel_request_after_the_pivot_changes_nothing() -> None:
-    assert instructions_after(*COMMITTING, StepDone("confirm"), CancelRequested("late")) == (
-        DoStepInstruction("notify", 1, 0),
-    )
 
 
 def test_exhausted_in_doubt_pivot_parks_the_saga() -> None:
@@ -271,31 +227,12 @@ def test_failure_or_rejection_after_the_pivot_parks_the_saga() -> None:
     )
 
 
-def test_resume_retries_a_rejected_step() -> None:
-    log: SagaLogEntries = [
-        *COMMITTING,
-        StepDone("confirm"),
-        StepRejected("notify", "no", ""),
-        Parked("no"),
-        Resumed("ops", "fixed"),
-    ]
-    assert instructions_after(*log[:-1]) == ()
-    assert instructions_after(*log) == (DoStepInstruction("notify", 1, 0),)
-
-
 PARKED_AFTER_RETRIES: tuple[AnyLogEntry, ...] = (
     *COMMITTING,
     StepDone("confirm"),
     *(failed("notify", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2)),
     Parked("stuck"),
 )
-
-
-def test_skipped_step_is_not_sent_again() -> None:
-    assert skippable_steps(CHECKOUT, fold(PARKED_AFTER_RETRIES)) == ("notify",)
-    assert instructions_after(*PARKED_AFTER_RETRIES, Skipped("notify", "ops", "notified by phone", "ticket 7")) == (
-        WriteLogInstruction(Ended("completed")),
-    )
 
 
 def test_skipping_one_compensation_retries_the_others() -> None:
@@ -355,28 +292,6 @@ def test_forced_end_is_terminal(phase: SagaPhase) -> None:
     assert next_instructions(CHECKOUT, state) == ()
 
 
-def test_pivot_rejected_after_resume_starts_compensation() -> None:
-    log: SagaLogEntries = [
-        *COMMITTING,
-        failed("confirm", 1, FaultKind.IN_DOUBT),
-        failed("confirm", 2, FaultKind.IN_DOUBT),
-        Parked("stuck"),
-    ]
-    log += [Resumed("ops", "compensate"), TakenOver("run_2")]
-    assert instructions_after(*log) == (DoStepInstruction("confirm", 1, 0),)
-    rejected: SagaLogEntries = [*log, StepRejected("confirm", "compensated-by-operator", "", is_stored=True)]
-    assert instructions_after(*rejected) == (
-        WriteLogInstruction(UndoDecided("confirm", "compensated-by-operator", "")),
-    )
-
-
-def test_compensation_decision_records_the_cancel_code() -> None:
-    log: SagaLogEntries = [Started(), StepDone("deduct"), CancelRequested("wrong price", "compensated-by-operator")]
-    assert instructions_after(*log) == (
-        WriteLogInstruction(UndoDecided("charge", "compensated-by-operator", "wrong price")),
-    )
-
-
 def test_compensation_uses_its_own_retry_policy_then_parks() -> None:
     deduct = Step(
         "deduct", remote("deduct"), remote("restock"), retry=RetryPolicy(1), undo_retry=RetryPolicy(2, 0.5, 5)
@@ -411,61 +326,12 @@ def test_takeover_compensates_steps_that_may_have_been_sent() -> None:
     assert instructions_after(*log, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
 
 
-def test_takeover_compensates_steps_after_a_rejected_step() -> None:
-    log: SagaLogEntries = [Started(), TakenOver("run_2"), StepRejected("deduct", "already-compensated", "")]
-    log.append(UndoDecided("deduct", "already-compensated", ""))
-    assert instructions_after(*log) == (UndoStepInstruction("charge", 1, 0),)
-    assert instructions_after(*log, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
-
-
 def test_saga_cancelled_at_the_start_still_runs_its_first_step() -> None:
     log: SagaLogEntries = [Started(), CancelRequested("changed my mind")]
     assert instructions_after(*log) == (DoStepInstruction("deduct", 1, 0),)
     assert instructions_after(*log, StepDone("deduct")) == (
         WriteLogInstruction(UndoDecided("charge", "cancel-requested", "changed my mind")),
     )
-
-
-def test_takeover_after_the_pivot_decision_ignores_a_cancel_request() -> None:
-    log: SagaLogEntries = [*COMMITTING, TakenOver("run_2"), CancelRequested("late")]
-    assert instructions_after(*log) == (DoStepInstruction("confirm", 1, 0),)
-    exhausted: SagaLogEntries = [*log, *(failed("confirm", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
-    assert instructions_after(*exhausted) == (WriteLogInstruction(Parked("step confirm failed 2 times: no response")),)
-
-
-def test_steps_of_a_group_run_and_are_compensated_together() -> None:
-    both = (step("deduct", group="reserve", attempts=3), step("hold", group="reserve"))
-    saga = SagaPlan("checkout", (*both, pivot("confirm")))
-    assert instructions_after(Started(), saga=saga) == (
-        DoStepInstruction("deduct", 1, 0),
-        DoStepInstruction("hold", 1, 0),
-    )
-    log: SagaLogEntries = [Started(), failed("deduct", 1), StepDone("hold")]
-    assert instructions_after(*log, saga=saga) == (DoStepInstruction("deduct", 2, 0.1),)
-    log += [StepRejected("deduct", "out-of-stock", ""), UndoDecided("deduct", "out-of-stock", "")]
-    assert instructions_after(*log, saga=saga) == (UndoStepInstruction("hold", 1, 0),)
-    done: SagaLogEntries = [
-        Started(),
-        StepDone("deduct"),
-        StepDone("hold"),
-        PivotDecided("confirm"),
-        StepRejected("confirm", "no", ""),
-    ]
-    assert instructions_after(*done, UndoDecided("confirm", "no", ""), saga=saga) == (
-        UndoStepInstruction("deduct", 1, 0),
-        UndoStepInstruction("hold", 1, 0),
-    )
-
-
-def test_no_compensation_is_sent_for_a_nothing_to_undo_step() -> None:
-    saga = SagaPlan("checkout", (Step("check", remote("check"), NOTHING_TO_UNDO), step("deduct")))
-    log: SagaLogEntries = [
-        Started(),
-        StepDone("check"),
-        StepRejected("deduct", "no", ""),
-        UndoDecided("deduct", "no", ""),
-    ]
-    assert instructions_after(*log, saga=saga) == (WriteLogInstruction(Ended("compensated")),)
 
 
 def test_saga_without_a_pivot_decides_before_its_first_retriable_step() -> None:

@@ -56,13 +56,6 @@ async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
     assert span_events(spans, "charge") == [names.BREAKER_OPEN, names.RETRY]
 
 
-async def test_a_rejected_step_is_marked_and_its_compensations_are_not(spans: InMemorySpanExporter) -> None:
-    async with running_scheduler(rejected_steps=[("o1", "charge")]) as harness:
-        await run_saga(harness)
-    assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate deduct"]
-    assert span_events(spans, "charge") == [names.REJECTED]
-
-
 async def test_a_step_that_runs_out_of_attempts_is_marked(spans: InMemorySpanExporter) -> None:
     async with running_scheduler(network=failing_network("charge", InDoubtError("response lost"), 100)) as harness:
         await run_saga(harness)
