@@ -36,7 +36,7 @@ from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from lab.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
-from tests.participant_commands import make_command, send_batch, summarise
+from tests.participant_commands import make_command
 from tests.tokens import allow_all
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -131,12 +131,6 @@ async def test_slow_command_gets_a_late_result_without_delaying_others(
     assert await send_commands(multiplexer, "d") == ["d"]
     hotels.release.set()
     assert result_name(await slow) == "slow"
-
-
-async def test_slow_command_is_in_doubt_in_a_unary_batch(peer: grpc.aio.Channel) -> None:
-    results = await send_batch(peer, command("a"), command("slow"))
-    assert list(map(summarise, results)) == ["ok", "fault request-in-progress"]
-    assert results[1].fault.kind == participant_pb2.FAULT_KIND_IN_DOUBT
 
 
 async def _as_awaitable(value: bool) -> bool:

@@ -64,7 +64,6 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 # An id that JSON escapes, and another that contains it.
 ADA, GRACE = 'a"\\dä', 'a"\\dä2'
 ALL_HANDLED = "SELECT WHERE NOT EXISTS (SELECT FROM dockyard.jobs WHERE kind <> 'sweep:holds')"
-SELECT_LOCK_WAITS = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 RETENTION_PAGE = Path(__file__).parents[3] / "docs/data-retention.md"
 
 

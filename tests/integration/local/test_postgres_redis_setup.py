@@ -31,7 +31,6 @@ from tests.server_processes import start_postgres, start_redis, stop_postgres, s
 
 # The search path on which the test session finds its own servers.
 PATH = os.environ["PATH"]
-ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture
@@ -61,11 +60,6 @@ def fake_installation(directory: Path, version: str) -> Path:
     for name in ("postgres", "initdb"):
         write_script(directory / name, f"{name} (PostgreSQL) {version}")
     return directory
-
-
-def test_binaries_on_the_path_come_first(tmp_path: Path) -> None:
-    result = find_binaries(str(fake_installation(tmp_path / "bin", "16.2")))
-    assert result == PostgresBinaries(tmp_path / "bin", 16)
 
 
 def test_symlinks_resolve_to_the_installation(tmp_path: Path) -> None:

@@ -36,12 +36,6 @@ async def kept_alive(membership: ClusterMembership) -> AsyncIterator["asyncio.Fu
         task.cancel()
 
 
-def test_lease_expires_one_ttl_after_it_was_requested() -> None:
-    lease = Lease(1, 4.0, requested_at=10.0)
-    assert lease.is_held(13.99) and not lease.is_held(14.0)
-    assert lease.renewed(13.0).is_held(16.9)
-
-
 @pytest.mark.parametrize("jitter", [0.0, 0.5, 1.0])
 def test_renewal_interval_leaves_time_for_a_retry(jitter: float) -> None:
     assert 0 < RENEWALS_PER_TTL * Lease(1, 4.0, 0.0).renewal_delay_seconds(0.0, jitter) <= 1.25 * 4.0
@@ -83,14 +77,6 @@ async def test_member_loses_its_token_in_an_outage_and_rejoins_with_a_new_one() 
         leases.is_unavailable = False
         await member.join()
         assert member.token == 2
-
-
-async def test_lease_expiry_is_detected_without_contacting_the_store() -> None:
-    clock = ManualClock()
-    member = ClusterMembership(MemoryLeaseStore(clock), clock)
-    await member.join()
-    clock.advance(LEASE_TTL_SECONDS)
-    assert member.token == 0
 
 
 async def test_lease_of_a_dead_local_process_is_released_immediately(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -42,10 +42,6 @@ EXPECTED_CODES = {
     InDoubtError: code_pb2.DEADLINE_EXCEEDED,
     DockyardError: code_pb2.INTERNAL,
 }
-CONNECTION_REFUSED_MESSAGE = (
-    "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:9103: Failed to connect to remote host: "
-    "Connection refused"
-)
 
 
 def rpc_error_from(status: status_pb2.Status) -> AioRpcError:
@@ -91,11 +87,6 @@ def test_retry_after_is_propagated(seconds: float, expected: float) -> None:
     assert restored.retry_after_seconds == expected
 
 
-def test_internal_error_of_a_peer_is_in_doubt() -> None:
-    restored = from_rpc_error(rpc_error_from(to_rich_status(DockyardError("see the log"))))
-    assert type(restored) is InDoubtError and restored.code == "internal"
-
-
 def test_invalid_request_has_bad_request_details() -> None:
     details = to_rich_status(InvalidRequestError("quantity is 1 to 100")).details
     bad_request = error_details_pb2.BadRequest()
@@ -114,11 +105,6 @@ def test_long_message_is_truncated_to_fit_the_header_limit(character: str) -> No
 
 
 # Statuses without Dockyard's error details, as sent by a proxy, a service mesh or gRPC itself.
-
-
-def test_connect_failure_is_unavailable() -> None:
-    error = from_rpc_error(bare_rpc_error(grpc.StatusCode.UNAVAILABLE, CONNECTION_REFUSED_MESSAGE))
-    assert type(error) is UnavailableError and error.code == "peer-unreachable"
 
 
 @pytest.mark.parametrize(

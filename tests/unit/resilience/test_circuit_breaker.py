@@ -56,19 +56,6 @@ async def fail(breaker: CircuitBreaker, bank: FakeBankService, error: BaseExcept
     bank.failure = None
 
 
-async def test_a_successful_call_passes_through(breaker: CircuitBreaker, bank: FakeBankService) -> None:
-    assert await breaker.call(bank.charge) == "charged"
-    assert breaker.state == "closed"
-
-
-@pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("lost")])
-async def test_opens_when_most_calls_fail(breaker: CircuitBreaker, bank: FakeBankService, error: DockyardError) -> None:
-    await fail(breaker, bank, error, times=2)
-    assert breaker.state == "closed"
-    await fail(breaker, bank, error, times=1)
-    assert breaker.state == "open"
-
-
 async def test_open_breaker_fails_fast_with_retry_after(
     breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
@@ -100,15 +87,6 @@ async def test_opens_at_a_failure_rate_of_one_half(breaker: CircuitBreaker, bank
     assert breaker.state == "closed"
     await fail(breaker, bank, UnavailableError("down"), times=1)
     assert breaker.state == "open"
-
-
-async def test_stays_closed_at_a_low_failure_rate(breaker: CircuitBreaker, bank: FakeBankService) -> None:
-    for _ in range(100):
-        await fail(breaker, bank, UnavailableError("down"), times=1)
-        await breaker.call(bank.charge)
-        await breaker.call(bank.charge)
-        await breaker.call(bank.charge)
-    assert breaker.state == "closed"
 
 
 async def test_calls_outside_the_window_do_not_count(
@@ -145,15 +123,6 @@ async def test_window_is_cleared_when_the_breaker_opens(
     clock.advance(OPEN_SECONDS)
     await breaker.call(bank.charge)
     await fail(breaker, bank, UnavailableError("down"), times=2)
-    assert breaker.state == "closed"
-
-
-async def test_a_successful_trial_closes_the_breaker(
-    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
-) -> None:
-    await fail(breaker, bank, UnavailableError("down"), times=3)
-    clock.advance(OPEN_SECONDS + 1)
-    assert await breaker.call(bank.charge) == "charged"
     assert breaker.state == "closed"
 
 

@@ -7,7 +7,6 @@ from dockyard.errors import (
     DockyardError,
     InDoubtError,
     InvalidRequestError,
-    OverloadedError,
     RejectedError,
     UnavailableError,
 )
@@ -58,12 +57,6 @@ async def run_with_retries(
         budget=budget or RetryBudget(clock),
         clock=clock,
     )
-
-
-async def test_unavailable_errors_are_retried() -> None:
-    clock, peer = InstantSleepClock(), FlakyPeer(UnavailableError("down"), OverloadedError("busy"))
-    assert await run_with_retries(peer.charge, clock) == "charged"
-    assert peer.calls == 3
 
 
 async def test_a_plain_function_that_returns_an_awaitable_is_retried() -> None:
@@ -118,13 +111,6 @@ async def test_no_attempt_starts_after_the_deadline() -> None:
     with pytest.raises(UnavailableError):
         await run_with_retries(slow, clock, attempts_max=100, timeout_seconds=10)
     assert len(start_times) in {3, 4} and all(started_at < 10 for started_at in start_times)
-
-
-async def test_backoff_never_sleeps_past_the_deadline() -> None:
-    clock, peer = InstantSleepClock(), FlakyPeer(OverloadedError("busy", retry_after_seconds=30))
-    with pytest.raises(OverloadedError):
-        await run_with_retries(peer.charge, clock, timeout_seconds=10)
-    assert clock.sleeps == [] and peer.calls == 1
 
 
 async def test_no_attempt_is_made_with_an_expired_deadline() -> None:

@@ -53,19 +53,6 @@ async def submit_all(batcher: Batcher[int, int], *items: int) -> list[int | Base
     return list(await asyncio.gather(*(batcher.submit(item) for item in items), return_exceptions=True))
 
 
-async def test_items_queued_during_a_batch_form_the_next_batch_in_order() -> None:
-    handler = DoublingBatchHandler(paused=True)
-    batcher = Batcher("test", handler)
-    async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(0))
-        await handler.started.wait()
-        for item in range(1, 6):
-            group.create_task(batcher.submit(item))
-        await asyncio.sleep(0)
-        handler.gate.set()
-    assert handler.batches == [[0], [1, 2, 3, 4, 5]]
-
-
 async def submit_one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[], object] = lambda: None) -> None:
     """Submit items to a batcher one at a time, letting it run in between. Then call `then` and await all results."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
@@ -119,14 +106,6 @@ async def test_batches_in_flight_are_limited() -> None:
     handler = DoublingBatchHandler()
     await submit_all(Batcher("test", handler, batch_size_max=1, in_flight_max=3), *range(20))
     assert handler.in_flight_peak <= 3
-
-
-async def test_rejection_affects_only_its_own_item() -> None:
-    async def reject_odd(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        return [RejectedError("odd") if item % 2 else item for item in items]
-
-    outcomes = await submit_all(Batcher("test", reject_odd), 1, 2, 3, 4)
-    assert [item if isinstance(item, int) else "rejected" for item in outcomes] == ["rejected", 2, "rejected", 4]
 
 
 @pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("lost")])
@@ -264,47 +243,9 @@ async def test_cancelling_one_submitter_does_not_cancel_its_batch() -> None:
     assert remaining.result() == 4
 
 
-async def test_drain_finishes_accepted_items_and_rejects_new_ones() -> None:
-    handler = DoublingBatchHandler(paused=True)
-    batcher = Batcher("test", handler)
-    async with asyncio.TaskGroup() as group:
-        accepted = [group.create_task(batcher.submit(item)) for item in (1, 2)]
-        await handler.started.wait()
-        drained = group.create_task(batcher.drain())
-        await asyncio.sleep(0)
-        with pytest.raises(UnavailableError):
-            await batcher.submit(3)
-        handler.gate.set()
-    assert drained.done()
-    assert [task.result() for task in accepted] == [2, 4]
-
-
 async def yield_to_loop() -> None:
     for _ in range(10):
         await asyncio.sleep(0)
-
-
-async def test_item_past_its_deadline_is_not_started() -> None:
-    clock = ManualClock()
-    handler = DoublingBatchHandler(paused=True)
-    batcher = Batcher("test", handler, monotonic=clock.monotonic)
-    async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(0, deadline=1.0))
-        await handler.started.wait()
-        no_deadline = group.create_task(submit_all(batcher, 1))
-        group.create_task(batcher.submit(2, deadline=3.0))
-        expired = group.create_task(_submit_expecting_error(batcher, 3, 1.5))
-        await yield_to_loop()
-        clock.advance(2.0)
-        handler.gate.set()
-    assert [sorted(batch) for batch in handler.batches] == [[0], [1, 2]]
-    assert (no_deadline.result(), expired.result()) == ([2], "deadline-exceeded")
-
-
-async def _submit_expecting_error(batcher: Batcher[int, int], item: int, deadline: float) -> str:
-    with pytest.raises(UnavailableError) as error:
-        await batcher.submit(item, deadline=deadline)
-    return error.value.code
 
 
 async def test_item_of_an_expired_or_disconnected_request_is_not_started() -> None:

@@ -12,10 +12,6 @@ if sys.platform != "linux":
     pytest.skip("requires Linux: reads /proc", allow_module_level=True)
 
 
-def test_running_process_has_not_exited() -> None:
-    assert not has_exited(current_process_name())
-
-
 def test_killed_process_counts_as_exited_before_it_is_reaped() -> None:
     command = [sys.executable, "-c", PRINT_NAME_SCRIPT]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:

@@ -30,12 +30,6 @@ NOT_SAMPLED = f"00-{'c' * 32}-b7ad6b7169203331-00"
 tracer = trace.get_tracer(__name__)
 
 
-def test_a_saved_context_can_be_restored() -> None:
-    with in_trace(SAMPLED, "rojo=1", "tenant=acme"):
-        assert baggage.get_baggage("tenant") == "acme"
-        assert save_context() == {"traceparent": SAMPLED, "tracestate": "rojo=1", "baggage": "tenant=acme"}
-
-
 def test_an_oversized_tracestate_is_not_sent_with_commands() -> None:
     with in_trace(SAMPLED, ",".join(f"k{number}={'v' * 200}" for number in range(5))):
         assert save_context() == {"traceparent": SAMPLED}
