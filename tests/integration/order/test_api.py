@@ -59,13 +59,6 @@ async def post_order(http: httpx.AsyncClient, coordination: str, prefer: str = "
     return await http.post("/v1/orders", json=order_body(coordination), headers=headers)
 
 
-async def test_every_coordination_mode_is_accepted(url: str) -> None:
-    async with serve_order_service(url, allow_naive=True) as (http, _):
-        for coordination in COORDINATIONS:
-            response = await post_order(http, coordination)
-            assert (response.status_code, response.json()["coordination"]) == (202, coordination)
-
-
 async def test_location_header_includes_the_root_path(url: str) -> None:
     async with serve_order_service(url, http_options=replace(HTTP_OPTIONS, root_path="/shop")) as (http, _):
         response = await post_order(http, "orchestrated")

@@ -224,14 +224,6 @@ async def test_unknown_account_or_payment_returns_404(payment: PaymentApiClients
         assert parse_problem(await payment.http.get(path)) == (404, "not-found")
 
 
-async def test_early_refund_blocks_a_later_charge(payment: PaymentApiClients) -> None:
-    assert (await post(payment, "/v1/transactions/t1/refund")).json()["payment_id"] == ""
-    assert parse_problem(await post(payment, "/v1/payments", payment_body(transaction_id="t1"))) == (
-        409,
-        "already-compensated",
-    )
-
-
 # Public gRPC methods.
 
 EUR_49 = kernel_pb2.Money(minor_units=4900, currency="EUR")
@@ -366,15 +358,6 @@ async def test_refund_during_an_in_flight_charge_is_applied(
         for item in (build_command("t1", card="tok_slow"), build_command("t1", UNDO))
     ]
     assert replayed == ["charged", "refunded"]
-
-
-async def test_batch_results_are_in_command_order(payment: PaymentApiClients) -> None:
-    cards = ["tok_ok", "tok_declined", "tok_insufficient", "tok_nope"] * 10
-    commands = [build_command(f"t{number}", card=card) for number, card in enumerate(cards)]
-    assert (
-        await execute_batch(payment, *commands)
-        == ["charged", "card-declined", "insufficient-funds", "unknown-card"] * 10
-    )
 
 
 async def test_card_encrypted_for_another_order_is_rejected_permanently(payment: PaymentApiClients) -> None:

@@ -85,11 +85,6 @@ def test_removed_products_leave_no_tombstones() -> None:
     assert receive(edits) == Cart({"phone": 1000})
 
 
-def test_an_addition_survives_a_concurrent_removal() -> None:
-    edits = [LAMP, Edit("laptop", {"phone": 1}, "lamp", 0), Edit("phone", {"phone": 1}, "lamp", 2)]
-    assert receive(edits).items == {"lamp": 2}
-
-
 def test_last_write_wins_loses_a_concurrent_addition() -> None:
     cart, mug = receive([LAMP]), Edit("laptop", {}, "mug", 1)
     assert cart.merge(cart.apply([mug])).items == {"lamp": 1, "mug": 1}

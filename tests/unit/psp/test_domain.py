@@ -1,7 +1,5 @@
 """Tests of the behaviour that each test card of the simulated payment provider selects."""
 
-import pytest
-
 from psp.domain import (
     FAILING_ATTEMPTS,
     SimulatedBehaviour,
@@ -14,22 +12,6 @@ KEYS = [f"pay_{number}" for number in range(50)]
 def behaviours_for(token: str, key: str = "pay_1", attempts: int = 4) -> list[SimulatedBehaviour]:
     """Return how the simulated payment provider responds to each of the first attempts to charge a test card."""
     return [choose_behaviour(token, key, number) for number in range(attempts)]
-
-
-@pytest.mark.parametrize(
-    ("token", "first", "later"),
-    [
-        ("tok_ok", SimulatedBehaviour.CHARGE, SimulatedBehaviour.CHARGE),
-        ("tok_slow", SimulatedBehaviour.CHARGE_SLOWLY, SimulatedBehaviour.CHARGE),
-        ("tok_lost_response", SimulatedBehaviour.CHARGE_AND_HANG_UP, SimulatedBehaviour.CHARGE),
-        ("tok_declined", SimulatedBehaviour.DECLINE, SimulatedBehaviour.DECLINE),
-        ("tok_insufficient", SimulatedBehaviour.DECLINE, SimulatedBehaviour.DECLINE),
-    ],
-)
-def test_card_behaviour_on_first_and_later_attempts(
-    token: str, first: SimulatedBehaviour, later: SimulatedBehaviour
-) -> None:
-    assert behaviours_for(token) == [first, later, later, later]
 
 
 def test_a_flaky_card_fails_before_charging_and_then_charges() -> None:

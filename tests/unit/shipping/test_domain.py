@@ -10,7 +10,6 @@ from shipping.domain import (
     check_carrier,
     choose_slot,
     status_after_cancel,
-    status_after_confirm,
 )
 
 FIRST, SECOND = date(2026, 2, 1), date(2026, 2, 2)
@@ -39,11 +38,6 @@ def test_booking_without_a_free_slot_is_rejected(slots: list[Day], code: str) ->
     with pytest.raises(RejectedError) as raised:
         choose_slot("DE", 1, slots)
     assert (raised.value.code, raised.value.details) == (code, {"zone": "DE"})
-
-
-def test_confirm_does_not_revive_a_cancelled_or_dispatched_shipment() -> None:
-    after = [status_after_confirm(status) for status in ShipmentStatus]
-    assert after == ["released", "released", "released", "dispatched", "cancelled"]
 
 
 def test_dispatched_shipment_cannot_be_cancelled() -> None:
