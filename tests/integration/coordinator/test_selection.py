@@ -98,12 +98,17 @@ async def test_takeover_finishes_an_undo_of_items(settings: ServiceSettings, hot
         async with first.service.transaction() as tx:
             first.sagas.start(tx, cancellation, f"{loan_id}/cancel", Application())
         await hotels.until_reached("undo reserve-room:2")
-    release.set()
+
+        async def respond_after_the_driver_has_stopped() -> None:
+            release.set()
+
+        first.service.registry.context.lifecycle.drain_hooks.insert(0, respond_after_the_driver_has_stopped)
 
     async with Loans(declare_stays()[0], cancellation).running(settings) as second:
         assert (await second.wait(f"{loan_id}/cancel")).state == "completed"
 
     assert list(hotels.effects[loan_id]) == ["send-voucher"]
+    assert hotels.reached.count("undo reserve-room:2") == 2
 
 
 async def test_invalid_item_list_fails_the_saga_before_any_item_is_sent(
