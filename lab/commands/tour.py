@@ -71,7 +71,7 @@ class TerminalAudience(Audience):
             sys.stdin.readline()
         return not has_input
 
-    def finish(self) -> None:
+    def finish(self, *, keeps_orders: bool) -> None:
         """Print the events that have a mark on one line, each at its time, and how to inspect the orders."""
         if marked := [event for event in self.events if event.mark]:
             start, length = marked[0].seconds, marked[-1].seconds - marked[0].seconds
@@ -80,7 +80,7 @@ class TerminalAudience(Audience):
                 axis = axis.ljust(round((event.seconds - start) / (length or 1) * 64), "─") + event.mark
             _print_lines(["", f"   0 s  {axis} {length:.1f} s"])
         order_ids = list(dict.fromkeys(event.order_id for event in self.events if event.order_id))
-        details = [f"Details: dockyard order show {order_id}" for order_id in order_ids]
+        details = [f"Details: dockyard order show {order_id}" for order_id in order_ids if keeps_orders]
         _print_lines(["", *details, ""] if details else [""], "dim")
 
 

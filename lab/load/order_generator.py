@@ -27,8 +27,9 @@ ORDER_TIMEOUT_SECONDS = 1200.0
 
 SERVED_ZONES = ("DE", "FR", "NL", "AT", "DK", "PL")
 UNSERVED_ZONE = "AQ"
-UNKNOWN_SKU = "SKU-UNKNOWN"
-SOLD_OUT_SKU = "SKU-SOLD-OUT"
+# The SKUs of the load sort after the sample products, which therefore stay on the first page of a list.
+UNKNOWN_SKU = "test-unknown"
+SOLD_OUT_SKU = "test-sold-out"
 
 
 class OrderSize(StrEnum):
@@ -95,7 +96,7 @@ class GeneratedOrder:
 
 
 def format_sku(number: int) -> str:
-    return f"SKU-{number:04d}"
+    return f"test-{number:04d}"
 
 
 def build_catalogue(random: Random, stock: int) -> list[dict[str, Any]]:

@@ -61,7 +61,9 @@ async def start_scenario(page: ConsoleRequest, name: Annotated[str, Form()]) -> 
     playback = page.request.app.state.playback = Playback(name=name)
 
     async def play() -> None:
-        await console.jobs.stop(LOAD_JOB)  # Other orders would change what the scenario observes.
+        if console.jobs.is_running(LOAD_JOB):
+            playback.tell("The other traffic stops, because it would change what the scenario observes.")
+            await console.jobs.stop(LOAD_JOB)
         async with open_shop(platform) as shop:
             playback.observations = await SCENARIOS[name].run(shop, playback)
 

@@ -54,7 +54,7 @@ class Audience:
     def compare(self, columns: Mapping[str, Sequence[str]]) -> None:
         """Display lists side by side, under their headings."""
 
-    def finish(self) -> None:
+    def finish(self, *, keeps_orders: bool) -> None:
         """Display what needs all events."""
 
     def is_user_repairing(self) -> bool:

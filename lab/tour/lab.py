@@ -59,7 +59,7 @@ class Lab:
     async def shop(self, name: str = SHARED) -> AsyncIterator[ShopClient[LocalPlatform]]:
         """Open a client for one of `PLATFORMS`. Each has the sample data."""
         if name not in self._platforms:
-            self.on_progress("starting the control platform" if name == CONTROL else "starting a temporary platform")
+            self.on_progress(f"starting a temporary platform{' without the pattern' if name == CONTROL else ''}")
             platform = self._running.enter_context(temporary_platform(PLATFORMS[name], self.on_progress))
             await sample_data.seed(platform, EXPERIMENT_TIMEOUT_SECONDS)
             self._platforms[name] = platform

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
+from dockyard.errors import ConflictError
 from dockyard_cli.errors import HostEnvironmentError
 from lab.tour.audience import Audience
 from lab.tour.client import ShopClient, open_shop
@@ -66,19 +67,19 @@ class Scenario:
     lesson: str
 
     async def __call__(self, lab: Lab) -> Sequence[Observation]:
+        user_platform = None if lab.is_control else lab.user_platform
         client: AbstractAsyncContextManager[ShopClient[Any]]
-        if lab.user_platform and not lab.is_control:
-            client = open_shop(lab.user_platform)
-        else:
-            client = lab.shop(CONTROL if lab.is_control else DEFAULT)
+        client = open_shop(user_platform) if user_platform else lab.shop(CONTROL if lab.is_control else DEFAULT)
         async with client as shop:
-            return await self.run(shop, lab.create_audience())
+            return await self.run(shop, lab.create_audience(), keeps_orders=user_platform is not None)
 
-    async def run(self, shop: ShopClient[Any], audience: Audience) -> Sequence[Observation]:
+    async def run(
+        self, shop: ShopClient[Any], audience: Audience, *, keeps_orders: bool = True
+    ) -> Sequence[Observation]:
         """Play the scenario. Raises `ConflictError` if another one is running on the platform."""
         async with shop.exclude_other_scenarios():
             observations = await self.play(shop, audience)
-        audience.finish()
+        audience.finish(keeps_orders=keeps_orders)
         return observations
 
 
@@ -149,7 +150,8 @@ def visit(stop: Stop, lab: Lab, *, demonstrate: bool = True, compare: bool = Tru
     except UnsuitablePlatformError as error:
         return Verdict(stop.name, Outcome.SKIPPED, str(error))
     except Exception as error:  # noqa: BLE001  (the tour continues with the next stop)
-        return Verdict(stop.name, Outcome.FAILED, f"{type(error).__name__}: {error}", demonstration)
+        reason = str(error) if isinstance(error, ConflictError) else f"{type(error).__name__}: {error}"
+        return Verdict(stop.name, Outcome.FAILED, reason, demonstration)
     if demonstrate and not demonstration:
         return Verdict(stop.name, Outcome.FAILED, "the demonstration observed nothing", demonstration)
     reason = _find_failure(demonstration, control)

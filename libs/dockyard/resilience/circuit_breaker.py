@@ -27,8 +27,11 @@ from dockyard.clock import Clock, SystemClock
 from dockyard.errors import DockyardError, OverloadedError, UnavailableError
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
 
 R = TypeVar("R")
+
+log = get_logger(__name__)
 
 
 class CircuitBreaker:
@@ -177,7 +180,7 @@ class _CallOutcomeWindow:
 
 
 class _BreakerStateListener(pybreaker.CircuitBreakerListener):
-    """A pybreaker listener that reports state changes as metrics and, on opening, resets the failure history."""
+    """A pybreaker listener that reports state changes and, on opening, resets the failure history."""
 
     def __init__(self, peer: str, clock: Clock, window: _CallOutcomeWindow) -> None:
         self._peer = peer
@@ -187,7 +190,11 @@ class _BreakerStateListener(pybreaker.CircuitBreakerListener):
         self._window = window
         self.opened_at = 0.0
 
-    def state_change(self, cb: pybreaker.CircuitBreaker, old_state: object, new_state: Any) -> None:
+    def state_change(self, cb: pybreaker.CircuitBreaker, old_state: Any, new_state: Any) -> None:
+        if new_state.name == STATE_CLOSED:
+            log.info("circuit breaker closed", extra={"peer": self._peer})
+        elif old_state.name == STATE_CLOSED:  # The failed trials of a long outage are not logged.
+            log.warning("circuit breaker opened", extra={"peer": self._peer})
         self._gauge.set(0 if new_state.name == STATE_CLOSED else 1)
         metrics.BREAKER_TRANSITIONS.labels(self._peer, new_state.name).inc()
         if new_state.name == STATE_OPEN:

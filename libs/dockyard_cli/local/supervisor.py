@@ -227,7 +227,7 @@ class Supervisor:
         if previous is not None and previous.name != self._system.name:
             raise HostEnvironmentError(
                 f"{self._home.path} holds the data of the system {previous.name}, not {self._system.name}: "
-                "choose another directory with --home"
+                "choose another directory with --home or DOCKYARD_HOME"
             )
 
     def _choose_port_offset(self) -> int:

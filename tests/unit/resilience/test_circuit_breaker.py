@@ -56,6 +56,17 @@ async def fail(breaker: CircuitBreaker, bank: FakeBankService, error: BaseExcept
     bank.failure = None
 
 
+async def test_an_outage_is_logged_once_at_its_start_and_at_its_end(
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO")
+    for failures in (3, 1):
+        await fail(breaker, bank, UnavailableError("down"), failures)
+        clock.advance(OPEN_SECONDS)
+    await breaker.call(bank.charge)
+    assert caplog.messages == ["circuit breaker opened", "circuit breaker closed"]
+
+
 async def test_open_breaker_fails_fast_with_retry_after(
     breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
