@@ -7,24 +7,13 @@ from typing import NamedTuple
 
 from opentelemetry import trace
 
-from dockyard import (
-    IdempotencyKeyReusedError,
-    InDoubtError,
-    InvalidRequestError,
-)
+from dockyard import IdempotencyKeyReusedError, InDoubtError, InvalidRequestError
 from dockyard.auth import current_caller
 from dockyard.commands import CommandResult
 from order.admission import order_rate
 from order.catalogue import catalogue
 from order.customers import CustomerLimitError
-from order.domain import (
-    NAIVE,
-    ORDER_ID_PREFIX,
-    TWO_PHASE,
-    Order,
-    OrderRequest,
-    OrderStatus,
-)
+from order.domain import NAIVE, ORDER_ID_PREFIX, TWO_PHASE, Order, OrderRequest, OrderStatus
 from order.handlers import CancelRequest, NewOrder, OrderVersion, cancel_order, place_order
 from order.ownership import get_accessible_order
 from order.service import orders, service

@@ -11,24 +11,14 @@ from datetime import UTC
 from opentelemetry import trace
 from sqlalchemy import select
 
-from dockyard import (
-    RejectedError,
-    Transaction,
-)
+from dockyard import RejectedError, Transaction
 from dockyard.telemetry import record_error
 from order import choreography, naive
 from order.admission import admit_order
 from order.catalogue import get_prices, load_products
 from order.choreography import checkouts
 from order.customers import lock_customer, lock_customers
-from order.domain import (
-    CANCEL_REQUESTED,
-    CHOREOGRAPHED,
-    NAIVE,
-    Order,
-    OrderRequest,
-    OrderStatus,
-)
+from order.domain import CANCEL_REQUESTED, CHOREOGRAPHED, NAIVE, Order, OrderRequest, OrderStatus
 from order.models import OrderRow, Product
 from order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, CheckoutInput, sagas
 from order.service import orders, service

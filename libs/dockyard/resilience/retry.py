@@ -15,12 +15,7 @@ from opentelemetry import trace
 from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError, get_retry_after
 from dockyard.payloads import to_safe_text
-from dockyard.request.metadata import (
-    FailedAttempt,
-    current_request,
-    report_failed_attempt,
-    use_request_metadata,
-)
+from dockyard.request.metadata import FailedAttempt, current_request, report_failed_attempt, use_request_metadata
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import record_error

@@ -5,17 +5,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from sqlalchemy import (
-    Exists,
-    ScalarSelect,
-    SQLColumnExpression,
-    Text,
-    column,
-    exists,
-    literal_column,
-    select,
-    table,
-)
+from sqlalchemy import Exists, ScalarSelect, SQLColumnExpression, Text, column, exists, literal_column, select, table
 
 from dockyard.admin.transactions import DistributedTransactionAdmin
 from dockyard.admin.types import DistributedTransactionSource, Timeline

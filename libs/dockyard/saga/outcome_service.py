@@ -11,11 +11,7 @@ from typing import Any, get_args
 import grpc
 from sqlalchemy import text
 
-from dockyard.admin.types import (
-    DistributedTransactionQuery,
-    DistributedTransactionSource,
-    DistributedTransactionStatus,
-)
+from dockyard.admin.types import DistributedTransactionQuery, DistributedTransactionSource, DistributedTransactionStatus
 from dockyard.auth.grpc_rules import allow_peers
 from dockyard.clock import is_sortable_id, min_id_at
 from dockyard.context.unit_of_work import open_unit

@@ -33,11 +33,7 @@ from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul, describe_exception, to_safe_text
 from dockyard.process.failpoints import failpoint
 from dockyard.request.metadata import Deadline
-from dockyard.resilience.failure_classification import (
-    CALL_FAILED,
-    requested_wait_seconds,
-    to_outage,
-)
+from dockyard.resilience.failure_classification import CALL_FAILED, requested_wait_seconds, to_outage
 from dockyard.saga.definition import (
     TIMEOUT_SECONDS,
     Activity,

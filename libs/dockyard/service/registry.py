@@ -40,10 +40,7 @@ from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.apis import DeclaredServicer, ServiceApis
 from dockyard.service.fault_routes import load_time_offset
-from dockyard.service.serve import (
-    ServiceComponents,
-    ServiceDefinition,
-)
+from dockyard.service.serve import ServiceComponents, ServiceDefinition
 from dockyard.settings import ServiceSettings
 from dockyard.timers.http_api import timer_router
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
@@ -188,7 +185,7 @@ class ServiceRegistry(Generic[S]):
         self._handler_names.add(name)
 
     def add_action(self, registered: ActionT) -> ActionT:
-        """Register an implementation of an action. `action` and its variants call this."""
+        """Register an implementation of an action. `Service.action` and its variants call this."""
         action = registered.action
         if action.participant != self.name:
             raise ValueError(f"{action.name} is an action of {action.participant}, not of {self.name}")

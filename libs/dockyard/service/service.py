@@ -52,12 +52,7 @@ from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.process.background_tasks import BackgroundTask
 from dockyard.process.failpoints import declare_failpoints
 from dockyard.resilience.admission import AdmissionController, ReplayCheck
-from dockyard.resilience.admission_http import (
-    RateLimit,
-    get_admission_controller,
-    install_early_rejection,
-    use_quota,
-)
+from dockyard.resilience.admission_http import RateLimit, get_admission_controller, install_early_rejection, use_quota
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_options import check_http_options
 from dockyard.saga.builder import Saga
@@ -65,11 +60,7 @@ from dockyard.saga.coordinator import Coordinator
 from dockyard.service import embedding
 from dockyard.service.apis import DeclaredServicer, ServiceApis
 from dockyard.service.registry import Resource, ServiceRegistry
-from dockyard.service.serve import (
-    exit_if_run_directly,
-    migrate_service,
-    open_task_group,
-)
+from dockyard.service.serve import exit_if_run_directly, migrate_service, open_task_group
 from dockyard.settings import ServiceSettings
 from dockyard.timers.schedules import Schedule, ScheduleHandler
 from dockyard.transaction import Transaction
@@ -293,9 +284,8 @@ class Service(Generic[S]):
         registry = self.registry
 
         async def erase_personal_data(call: ExternalCall, request: ErasureRequest) -> ErasureResult:
-            return await Eraser(registry.context, registry.list_stored_types(), registry.erasure_function).erase(
-                request
-            )
+            eraser = Eraser(registry.context, registry.list_stored_types(), registry.erasure_function)
+            return await eraser.erase(request)
 
         def register(function: ErasureFunction) -> ErasureFunction:
             check_handler(function, "tx", "request")

@@ -20,12 +20,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import PORT_OFFSET_MAX, has_issuer
 from dockyard_cli.local.supervisor import AlreadyRunningError, Supervisor
-from dockyard_cli.options_and_output import (
-    HomeOption,
-    JsonOption,
-    print_progress,
-    print_result,
-)
+from dockyard_cli.options_and_output import HomeOption, JsonOption, print_progress, print_result
 from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable

@@ -29,11 +29,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import Outcome, StoredResult, encode_result, to_stored
 from dockyard.participant.action_command import ActionCommand, OutcomeListeners
 from dockyard.participant.external.call_table import CallWriter, UnfinishedCall, record_failure
-from dockyard.participant.external.functions import (
-    DeclaredFunctions,
-    decode_argument,
-    identify_call,
-)
+from dockyard.participant.external.functions import DeclaredFunctions, decode_argument, identify_call
 from dockyard.participant.external.pending import check_pending
 from dockyard.participant.external.plan import CallKind
 from dockyard.participant.external.transactions import (
@@ -47,11 +43,7 @@ from dockyard.participant.external.transactions import (
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.process.failpoints import failpoint
 from dockyard.request.metadata import collect_failed_attempts, current_request, use_request_metadata
-from dockyard.resilience.failure_classification import (
-    describe_without_text,
-    throttled_error,
-    to_outage,
-)
+from dockyard.resilience.failure_classification import describe_without_text, throttled_error, to_outage
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import use_context
 

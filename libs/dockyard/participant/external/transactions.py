@@ -11,12 +11,7 @@ from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import DockyardError, InvalidRequestError, PendingError, RejectedError, UnknownContractError
 from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.signatures import name_of
-from dockyard.idempotency.barrier import (
-    BarrierKey,
-    BarrierVerdict,
-    FirstAttemptVerdict,
-    Operation,
-)
+from dockyard.idempotency.barrier import BarrierKey, BarrierVerdict, FirstAttemptVerdict, Operation
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.idempotency.results import (
     CANCELLED_IN_DOUBT,
