@@ -1,4 +1,4 @@
-"""What the REST and gRPC APIs do around the commands in `handlers`: quotas, admission, and waiting for the outcome."""
+"""The code that the REST and gRPC APIs share around the commands in `handlers`: quotas, admission and waiting."""
 
 import logging
 from collections.abc import Callable, Mapping

@@ -1,4 +1,4 @@
-"""What the framework adds to a running service's context: its own connection pools and components."""
+"""The framework's view of a running service, with its own connection pools and components."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,4 +1,4 @@
-"""What an application can use of its running service: settings, clock, database, clients and background tasks."""
+"""An application's view of its running service: settings, clock, database, clients and background tasks."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence

@@ -1,1 +1,1 @@
-"""How an application's handlers are checked and run: each in a transaction, with a timeout."""
+"""The checks and the execution of an application's handlers: each in a transaction, with a timeout."""

@@ -1,1 +1,1 @@
-"""How a command takes effect at most once: the barrier, the fingerprints of requests, and the stored results."""
+"""The records that make a command take effect once: the barrier, fingerprints of requests, and stored results."""
