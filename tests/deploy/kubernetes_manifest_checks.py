@@ -51,15 +51,15 @@ ALL_COMPONENTS_OVERLAY = {
         {"name": "observability", "literals": ["otlp_endpoint=http://collector.observability:4317"]}
     ],
 }
-# The services' figures are from docs/performance.md#growth. PostgreSQL and Redis were measured in the Compose demo,
-# with their page caches.
+# The services' figures are the highest samples of the stage `growth`. PostgreSQL and Redis were measured in the Compose
+# demo, with their page caches.
 PEAK_MEMORY_MIB = {
-    "order": 182,
-    "payment": 170,
-    "inventory": 150,
-    "shipping": 149,
-    "psp": 151,
-    "cart": 143,
+    "order": 188,
+    "payment": 177,
+    "inventory": 155,
+    "shipping": 155,
+    "psp": 172,
+    "cart": 149,
     "postgres": 581,
     "redis": 23,
 }

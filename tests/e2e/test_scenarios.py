@@ -1,7 +1,7 @@
 """Tests of the tour's scenarios: each passes and leaves the platform healthy, and each fails without its protection."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 
 import httpx
 import pytest
@@ -11,7 +11,7 @@ from dockyard.auth.identity import OPERATOR
 from dockyard.clock import SystemClock
 from dockyard.errors import ConflictError
 from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from dockyard_cli.local.status import fetch_health
 from lab.shop_audit import audit_databases
 from lab.tour.audience import Audience
@@ -30,15 +30,18 @@ PATCHED = ("repair", "crash-recovery", "retry", "cqrs", "coordination")
 
 
 @contextmanager
-def start_shop(start_platform: PlatformFactory, options: PlatformOptions) -> Iterator[LocalPlatform]:
+def start_shop(
+    start_platform: Callable[[PlatformOptions], AbstractContextManager[LocalPlatform]], options: PlatformOptions
+) -> Iterator[LocalPlatform]:
     with start_platform(options.with_settings("order", **DEFAULT_ORDER_LIMITS)) as platform:
         uvloop.run(sample_data.seed(platform, TIMEOUT_SECONDS))
         yield platform
 
 
 @pytest.fixture(scope="module")
-def protected(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
-    with start_shop(start_platform, PlatformOptions()) as platform:
+def protected() -> Iterator[LocalPlatform]:
+    """Provide a shop with its own servers, because a scenario stops Redis."""
+    with start_shop(temporary_platform, PlatformOptions()) as platform:
         yield platform
 
 
