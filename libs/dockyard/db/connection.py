@@ -344,7 +344,12 @@ class Connection:
         await self._flush()
         await self._before_statement(sql)
         metrics.DATABASE_STATEMENTS.inc()
+        self._note_raw_statement()
+
+    def _note_raw_statement(self) -> None:
         self.raw_statement_count += 1
+        if self._session is not None:
+            self.handler_session.note_raw_statement()
 
     def _join_sqlalchemy(self) -> None:
         """Make SQLAlchemy's statements and rollbacks part of the transaction. This sends nothing to the server."""
@@ -365,7 +370,8 @@ class Connection:
         if self._session is not None and not self.handler_session.is_flushing:
             self.handler_session.require_flushed()
             # A common table expression may write.
-            self.raw_statement_count += not context.execution_options.get(IS_QUERY) or statement.startswith("WITH")
+            if not context.execution_options.get(IS_QUERY) or statement.startswith("WITH"):
+                self._note_raw_statement()
         if context.execution_options.get("stream_results") and not self._is_streaming:
             self._is_streaming = True
             connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)

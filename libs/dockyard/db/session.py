@@ -3,10 +3,11 @@
 from collections.abc import Sequence
 from datetime import date, datetime, timedelta
 from functools import cache
-from typing import Any
+from typing import Any, cast
 
 from sqlalchemy import BigInteger, Boolean, Column, Date, DateTime, Integer, Select, SmallInteger, String, Text, event
 from sqlalchemy.orm import Mapper, ORMExecuteState, Session, attributes, object_mapper
+from sqlalchemy.sql.expression import UpdateBase
 from sqlalchemy.sql.selectable import ForUpdateArg
 
 # An execution option that marks a statement as one that writes nothing.
@@ -34,12 +35,15 @@ class HandlerSession(Session):
         is_flushing: True during a flush.
         has_changes: True if the current invocation has added, changed or deleted an object.
         has_queried: True if the current invocation has run an ORM query, which may have returned any loaded object.
+        has_read_outdated: True if the current invocation may have read an object whose row its own SQL has changed. A
+            session of its own might not have had that object, and would have loaded it.
         needs_reload: True if the next invocation needs a new session.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.is_shared = self.is_flushing = self.has_changes = self.has_queried = self.needs_reload = False
+        self.has_read_outdated = self._is_outdated = False
         # By the id of each object that earlier invocations have left unflushed, its attributes at the end of the last
         # invocation.
         self._unflushed: dict[int, dict[str, Any]] = {}
@@ -61,8 +65,17 @@ class HandlerSession(Session):
         self._stale_after_invocation = {}
         self._expire_stale()
 
+    def note_raw_statement(self) -> None:
+        """Record that the current invocation runs SQL that may change the rows of loaded objects."""
+        self._is_outdated |= self.is_shared and bool(self.identity_map)
+
+    def note_read(self) -> None:
+        """Record that the current invocation asks for objects, and may get loaded ones."""
+        self.has_read_outdated |= self._is_outdated
+
     def get(self, *args: Any, **kwargs: Any) -> Any:
         """Return an object by its primary key, with the values that a new session would read."""
+        self.note_read()
         instance = super().get(*args, **kwargs)
         if id(instance) in self._stale:
             self.flush()
@@ -152,9 +165,13 @@ class HandlerSession(Session):
 @event.listens_for(HandlerSession, "do_orm_execute")
 def _prepare_query(state: ORMExecuteState) -> None:
     """Mark ORM queries, and make a locking one overwrite loaded objects, which may have changed before the lock."""
-    query = state.statement
-    if isinstance(state.session, HandlerSession):
-        state.session.has_queried = True
+    query, session = state.statement, cast(HandlerSession, state.session)
+    session.has_queried = True
+    if session.is_shared and state.is_orm_statement:
+        if not isinstance(query, UpdateBase):
+            session.note_read()
+        elif query.exported_columns:  # A write with RETURNING.
+            session.has_read_outdated |= bool(session.new or session.identity_map)
     if isinstance(query, Select):
         is_locking = any(isinstance(part, ForUpdateArg) for part in query.get_children())
         state.update_execution_options(**{IS_QUERY: state.is_orm_statement})

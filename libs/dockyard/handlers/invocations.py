@@ -17,7 +17,7 @@ RowLoader = Callable[[slice], Awaitable[object]]
 
 
 class GroupFailedError(Exception):
-    """An error for an invocation that was refused after it had written, which its group cannot undo alone."""
+    """An error for an invocation that needs a transaction of its own, such as one refused after it had written."""
 
 
 class InvocationRefusedError(Exception):
@@ -119,6 +119,8 @@ class _InvocationSequence:
             del unit.callbacks[callbacks:]
             return error, session.needs_reload
         session.end_invocation()
+        if session.has_read_outdated:
+            raise GroupFailedError(f"{invocation.name} read objects after its own SQL")
         return result, session.needs_reload or connection.raw_statement_count != statements
 
     async def _load(self, part: slice) -> None:

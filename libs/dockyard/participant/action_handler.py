@@ -136,7 +136,8 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
 
         It always runs before the action and `try_`, in the same database transaction, so it may take their row locks.
         The rows that it returns stay in the session, where `session.get` finds them without a query. It must write
-        nothing, because it may run again between two invocations. Its `tx.id` is empty.
+        nothing, because it may run again between two invocations. Its `tx.id` is empty. As in any session, SQL text
+        does not update the loaded objects.
         """
         check_handler(load, "tx", "requests")
         self._prefetch = load

@@ -8,6 +8,7 @@ from typing import Any
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from sqlalchemy import func, select, text, update
+from sqlalchemy.dialects.postgresql import insert
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import RejectedError, Service, Transaction
@@ -51,6 +52,11 @@ async def on_table(tx: Transaction, operation: str, key: int) -> int | None:
             await tx.connection.execute(text("DELETE FROM counters WHERE id = :id"), {"id": key})
         case "bulk update":
             await tx.session.execute(update(Counter).where(Counter.id >= key).values(n=Counter.n + 1000))
+        case "upsert":
+            upsert = insert(Counter).values(id=key, n=5).on_conflict_do_update(index_elements=["id"], set_={"n": 7})
+            return (await tx.session.scalars(upsert.returning(Counter))).one().n
+        case "query":
+            return sum(row.n for row in await tx.session.scalars(select(Counter)))
         case "raw read":
             connection = await tx.session.connection()
             return (await connection.execute(text("SELECT sum(n) FROM counters"))).scalar()
@@ -86,7 +92,8 @@ async def on_row(tx: Transaction, operation: str, key: int) -> int | None:
     return before
 
 
-TABLE_OPERATIONS = ["raw update", "raw delete", "bulk update", "raw read", "sum", "flush", "reject", "raise"]
+WRITES = ["raw update", "raw delete", "bulk update", "upsert"]
+TABLE_OPERATIONS = [*WRITES, "query", "raw read", "sum", "flush", "reject", "raise"]
 ROW_OPERATIONS = ["get", "lock", "add", "take", "delete", "increment", "refresh", "reject if odd"]
 KEYS = st.integers(0, 2)
 # Rejections and raw SQL end a group's sharing, so most operations are the others.
@@ -107,7 +114,9 @@ async def interpret(tx: Transaction, program: Program) -> Seen:
 
 
 async def lock_counters(tx: Transaction, programs: Sequence[Program]) -> Sequence[Counter]:
-    return (await tx.session.scalars(select(Counter).with_for_update())).all()
+    """Lock the counters that the programs begin with, so that a group has loaded more than one invocation would."""
+    keys = [key for program in programs for _, key in program.steps[:1]]
+    return (await tx.session.scalars(select(Counter).where(Counter.id.in_(keys)).with_for_update())).all()
 
 
 async def test_group_commit_changes_no_result_and_no_row(make_database: DatabaseFactory) -> None:
@@ -138,6 +147,11 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
     @example([Program([("increment", 0)]), Program([("raw read", 0)])])
     @example([Program([("raw update", 0)]), Program([("increment", 0)])])
     @example([Program([("increment", 0)]), Program([("increment", 0), ("reject", 0)])])
+    @example([Program([("expression", 0)]), Program([("raw update", 0), ("get", 0)])])
+    @example([Program([("get", 0)]), Program([("get", 1), ("raw update", 0), ("increment", 0)])])
+    @example([Program([("get", 0)]), Program([("get", 1), ("raw delete", 0), ("take", 0)])])
+    @example([Program([("get", 0)]), Program([("get", 1), ("raw update", 0), ("query", 0)])])
+    @example([Program([("get", 0)]), Program([("get", 1), ("upsert", 0)])])
     def check(programs: list[Program]) -> None:
         one_at_a_time, in_a_group = (
             asyncio.run_coroutine_threadsafe(run(programs, is_grouped=is_grouped), loop).result()
