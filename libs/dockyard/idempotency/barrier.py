@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import Protocol
 
 import msgspec
 
@@ -231,29 +230,6 @@ class BarrierRow(msgspec.Struct, frozen=True):
     action: str = ""
     coordinator: str = ""
     is_choreographed: bool = False
-
-
-class IdempotencyBarrier(Protocol):
-    """The interface of the idempotency barrier, the store that detects duplicate and out-of-order commands.
-
-    It records keys and results in the caller's database transaction. A batch contains at most one request for each
-    step of a distributed transaction, so an action, its confirm and its compensation never share a batch.
-    """
-
-    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
-        """Record the idempotency keys of a batch of commands, and classify each in order (new, duplicate, etc.)."""
-        ...
-
-    async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
-        """Store the encoded results of commands under their idempotency keys, so that duplicates get the same result.
-
-        The keys may have been recorded in an earlier database transaction.
-        """
-        ...
-
-    async def release(self, keys: Sequence[BarrierKey]) -> None:
-        """Delete the newly recorded idempotency keys of commands that were not applied, so that a retry can run."""
-        ...
 
 
 def check_key(key: BarrierKey) -> BarrierKey:

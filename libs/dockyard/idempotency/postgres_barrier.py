@@ -94,7 +94,11 @@ DELETE_CLAIMS = text(
 
 
 class PostgresBarrier:
-    """A store of idempotency records that detects duplicate commands within the caller's PostgreSQL transaction."""
+    """A store of idempotency records that detects duplicate commands within the caller's PostgreSQL transaction.
+
+    A batch contains at most one request for each step of a distributed transaction, so an action, its confirm and its
+    compensation never share a batch.
+    """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection

@@ -29,7 +29,6 @@ from dockyard.idempotency.barrier import (
     EmptyCompensationVerdict,
     ExpiredTransactionVerdict,
     FirstAttemptVerdict,
-    IdempotencyBarrier,
     InProgressVerdict,
     KeyReusedVerdict,
 )
@@ -234,7 +233,7 @@ def is_unanswered(verdict: BarrierVerdict) -> bool:
 
 
 async def record_outcomes(
-    barrier: IdempotencyBarrier, outcomes: Sequence[tuple[BarrierKey, BarrierVerdict, Outcome]]
+    barrier: PostgresBarrier, outcomes: Sequence[tuple[BarrierKey, BarrierVerdict, Outcome]]
 ) -> None:
     """Store the new results of commands that were claimed and applied in the barrier's database transaction.
 
