@@ -34,7 +34,7 @@ class MemoryBarrier:
         self._rows.setdefault(request.key, replace(row, is_choreographed=request.is_choreographed))
         if request.key.operation is Operation.UNDO:
             self._rows.setdefault(action_key, BarrierRow(b"", None, Operation.UNDO))
-        return evaluate_claim(request, own_before is None, do_before is None, own_before, do_before)
+        return evaluate_claim(request, own_before, do_before)
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
         for key, result in results:

@@ -24,40 +24,27 @@ from dockyard.validation import KEYWORD, TRANSACTION_ID
 
 
 def evaluate_claim(
-    request: BarrierClaimRequest,
-    inserted: bool,
-    do_inserted: bool,
-    own_row: BarrierRow | None,
-    do_row: BarrierRow | None,
-    *,
-    may_be_purged: bool = False,
+    request: BarrierClaimRequest, own_row: BarrierRow | None, do_row: BarrierRow | None, *, may_be_purged: bool = False
 ) -> BarrierVerdict:
     """Classify a command, for example as new, duplicate or already compensated, from its idempotency records.
 
     Args:
         request: The command's key and fingerprint, which are compared with the stored rows.
-        inserted: True if this database transaction inserted the request's row.
-        do_inserted: For a compensation, true if this database transaction inserted the row of its action.
-        own_row: The request's row, if it already existed.
-        do_row: For a compensation, the row of its action, if it already existed.
+        own_row: The request's row, or None if this database transaction has inserted it.
+        do_row: For a compensation, the row of its action, or None if this database transaction has inserted it.
         may_be_purged: For an inserted row, true if earlier rows of its distributed transaction may have been purged.
     """
     if request.key.operation is Operation.UNDO:
-        return _evaluate_undo(request, inserted, do_inserted, own_row, do_row, may_be_purged=may_be_purged)
-    return _evaluate_do(request, inserted, own_row, may_be_purged=may_be_purged)
+        return _evaluate_undo(request, own_row, do_row, may_be_purged=may_be_purged)
+    return _evaluate_do(request, own_row, may_be_purged=may_be_purged)
 
 
-def _evaluate_do(
-    request: BarrierClaimRequest, inserted: bool, own_row: BarrierRow | None, *, may_be_purged: bool
-) -> BarrierVerdict:
+def _evaluate_do(request: BarrierClaimRequest, own_row: BarrierRow | None, *, may_be_purged: bool) -> BarrierVerdict:
     """Classify an action or a confirm: it runs if it has inserted its key, and a duplicate gets the stored result."""
-    if inserted:
-        return (
-            ExpiredTransactionVerdict()
-            if may_be_purged and request.key.operation is Operation.DO
-            else FirstAttemptVerdict()
-        )
-    assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
+    if own_row is None:
+        if may_be_purged and request.key.operation is Operation.DO:
+            return ExpiredTransactionVerdict()
+        return FirstAttemptVerdict()
     if own_row.inserted_by is Operation.UNDO:
         # Below the purge watermark, this row may have replaced the purged row of an action that did run.
         return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()
@@ -67,31 +54,21 @@ def _evaluate_do(
 
 
 def _evaluate_undo(
-    request: BarrierClaimRequest,
-    inserted: bool,
-    do_inserted: bool,
-    own_row: BarrierRow | None,
-    do_row: BarrierRow | None,
-    *,
-    may_be_purged: bool,
+    request: BarrierClaimRequest, own_row: BarrierRow | None, do_row: BarrierRow | None, *, may_be_purged: bool
 ) -> BarrierVerdict:
     """Classify a compensation: it runs once, and has nothing to undo if it has arrived before its action."""
-    if not inserted:
-        assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
+    if own_row is not None:
         if not is_retry(request, own_row):
             return KeyReusedVerdict()
         if own_row.result is not None:
             return DuplicateVerdict(own_row.result)
         may_be_purged = own_row.may_be_purged
     may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)
-    if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
+    if do_row is None or do_row.inserted_by is Operation.UNDO:
         return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()
-    assert do_row is not None, f"the barrier row of the action of {request.key} was neither inserted nor found"
-    return (
-        FirstAttemptVerdict(do_row.result)
-        if inserted and do_row.result is not None
-        else InProgressVerdict(do_row.result)
-    )
+    if own_row is None and do_row.result is not None:
+        return FirstAttemptVerdict(do_row.result)
+    return InProgressVerdict(do_row.result)
 
 
 def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:

@@ -132,8 +132,6 @@ class PostgresBarrier:
         return [
             evaluate_claim(
                 request,
-                request.key in inserted,
-                do_key(request.key) in inserted,
                 existing.get(request.key),
                 existing.get(do_key(request.key)),
                 may_be_purged=inserted.get(request.key, False),

@@ -82,8 +82,8 @@ MUTANTS = (
     Mutant(
         "a compensation does not get the result of its action",
         "libs/dockyard/idempotency/barrier.py",
-        "FirstAttemptVerdict(do_row.result)\n        if inserted and do_row.result is not None",
-        "FirstAttemptVerdict()\n        if True",
+        "if own_row is None and do_row.result is not None:\n        return FirstAttemptVerdict(do_row.result)",
+        "if True:\n        return FirstAttemptVerdict()",
         ("tests/conformance/test_barrier.py::test_undo_claim_carries_the_result_of_its_do",),
     ),
     Mutant(

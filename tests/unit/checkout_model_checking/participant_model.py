@@ -193,8 +193,7 @@ def claim_key(
     claimed = state if own else state.with_row(request.key, BarrierRow(FINGERPRINT, None, operation))
     if operation is Operation.UNDO and do is None and behaviour.suspends:
         claimed = claimed.with_row(do_key(request.key), BarrierRow(b"", None, Operation.UNDO))
-    suspended = do or BarrierRow(b"", None, Operation.UNDO)
-    return evaluate_claim(request, own is None, do is None, own, suspended), claimed
+    return evaluate_claim(request, own, do), claimed
 
 
 def store_result(
