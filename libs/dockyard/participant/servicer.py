@@ -60,26 +60,40 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
     """
 
     def __init__(
-        self,
-        execute: CommandExecutor,
-        read_trail: TrailReader,
-        clock: Clock,
-        slow_seconds_max: float,
+        self, execute: CommandExecutor, read_trail: TrailReader, clock: Clock, slow_seconds_max: float
     ) -> None:
+        self._execute = execute
         self._read_trail = read_trail
         self._clock = clock
+        self._slow_seconds_max = slow_seconds_max
         self._batches = BatchRunner(execute, slow_seconds_max)
-        self._stream = CommandStreamHandler(execute, clock, slow_seconds_max)
+        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(METHOD)
+        self._calls_metric = metrics.GRPC_CALLS.labels(METHOD, "OK")
+        # The latencies of the streams' most recent commands, in seconds.
+        self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
+        self._writers: set[_StreamResponseWriter] = set()
 
     def add_to(self, server: grpc.aio.Server) -> None:
         """Register the servicer on a gRPC server."""
         participant_pb2_grpc.add_ParticipantServiceServicer_to_server(self, server)
 
     @allow_services
-    def Execute(
+    async def Execute(  # type: ignore[override]  # The stubs lack the form that uses `context.write`.
         self, requests: AsyncIterator[participant_pb2.ExecuteRequest], servicer_context: ServicerContext
-    ) -> Any:
-        return self._stream.serve(requests, servicer_context)
+    ) -> None:
+        """Execute the commands of one stream concurrently, until the client has closed it and every result is sent.
+
+        Results can be out of order, and carry the sequence number of their command.
+
+        Raises:
+            InvalidRequestError: If a message has too many commands or an invalid sequence number.
+        """
+        writer = _StreamResponseWriter(servicer_context.write, self._clock)
+        self._writers.add(writer)
+        try:
+            await self._serve_stream(requests, writer)
+        finally:
+            self._writers.remove(writer)
 
     @allow_services
     async def ExecuteBatch(
@@ -95,41 +109,6 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         if not request.transaction_id:
             raise InvalidRequestError("transaction_id is required")
         return participant_pb2.GetTrailResponse(trail=await self._read_trail(request.transaction_id))
-
-
-class CommandStreamHandler:
-    """The server of a bidirectional gRPC command stream, which executes commands concurrently.
-
-    Results can be out of order, and carry the sequence number of their command.
-
-    Args:
-        execute: Executes one command.
-        clock: The source of the response timestamps.
-        slow_seconds_max: The time after which, at the latest, the client is notified that a command is still pending.
-    """
-
-    def __init__(self, execute: CommandExecutor, clock: Clock, slow_seconds_max: float) -> None:
-        self._execute = execute
-        self._clock = clock
-        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(METHOD)
-        self._calls_metric = metrics.GRPC_CALLS.labels(METHOD, "OK")
-        self._slow_seconds_max = slow_seconds_max
-        # The latencies of the most recent commands, in seconds.
-        self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
-        self._writers: set[_StreamResponseWriter] = set()
-
-    async def serve(self, requests: AsyncIterable[participant_pb2.ExecuteRequest], servicer_context: Any) -> None:
-        """Execute the saga commands of one gRPC stream, until the client has closed it and every result is sent.
-
-        Raises:
-            InvalidRequestError: If a message has too many commands or an invalid sequence number.
-        """
-        writer = _StreamResponseWriter(servicer_context.write, self._clock)
-        self._writers.add(writer)
-        try:
-            await self._serve_stream(requests, writer)
-        finally:
-            self._writers.remove(writer)
 
     async def _serve_stream(
         self, requests: AsyncIterable[participant_pb2.ExecuteRequest], writer: "_StreamResponseWriter"
