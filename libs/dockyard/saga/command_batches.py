@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from dockyard.batching.batcher import Batcher, BatchHandler, BatchResultPendingError
+from dockyard.batching.batcher import Batcher, BatchResultPendingError
 from dockyard.clock import Clock
 from dockyard.errors import (
     WAIT_MAX,
@@ -92,33 +92,21 @@ class CommandBatcher:
         self._call = call
         self._call_timeout_seconds_max = CALL_TIMEOUT_SECONDS_MAX + breakpoint_seconds
         self._clock = clock
-        self._action_batcher = self._create_batcher(f"call {name}", self._execute_with_breaker, BATCHES_IN_FLIGHT_MAX)
-        self._completion_batcher = self._create_batcher(
-            f"call {name} to finish", self._execute_hedged, BATCHES_IN_FLIGHT_MAX
+        batcher = partial(
+            Batcher[_PendingCommand, bytes],
+            batch_size_max=COMMANDS_PER_CALL_MAX,
+            queue_size_max=QUEUED_COMMANDS_MAX,
+            in_flight_max=BATCHES_IN_FLIGHT_MAX,
+            key=_batch_key,
+            monotonic=clock.monotonic,
         )
-        self._decision_batcher = self._create_batcher(
-            f"call {name} to decide", self._execute_hedged, TWO_PHASE_CALLS_MAX
-        )
+        two_phase_batcher = partial(batcher, in_flight_max=TWO_PHASE_CALLS_MAX)
+        self._action_batcher = batcher(f"call {name}", self._execute_with_breaker)
+        self._completion_batcher = batcher(f"call {name} to finish", self._execute_hedged)
+        self._decision_batcher = two_phase_batcher(f"call {name} to decide", self._execute_hedged)
         # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
         # commit.
-        self._prepare_batcher = self._create_batcher(f"call {name} to prepare", self._prepare, TWO_PHASE_CALLS_MAX, 1)
-
-    def _create_batcher(
-        self,
-        name: str,
-        execute: BatchHandler[_PendingCommand, bytes],
-        in_flight_max: int,
-        size_max: int = COMMANDS_PER_CALL_MAX,
-    ) -> Batcher[_PendingCommand, bytes]:
-        return Batcher(
-            name,
-            execute,
-            batch_size_max=size_max,
-            queue_size_max=QUEUED_COMMANDS_MAX,
-            in_flight_max=in_flight_max,
-            key=_batch_key,
-            monotonic=self._clock.monotonic,
-        )
+        self._prepare_batcher = two_phase_batcher(f"call {name} to prepare", self._prepare, batch_size_max=1)
 
     async def drain(self) -> None:
         """Stop accepting commands, and wait for those that are queued or in flight."""
