@@ -140,11 +140,9 @@ class CommandBatcher:
             return self._execute(commands)
 
         outcomes = await self._policy.command(execute)
-        return (
-            outcomes
-            if attempts == 1
-            else _mark_in_doubt(outcomes, InDoubtError("an earlier attempt may have been applied"))
-        )
+        if attempts > 1:
+            return _mark_in_doubt(outcomes, InDoubtError("an earlier attempt may have been applied"))
+        return outcomes
 
     async def _prepare(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
         return await self._execute(commands, VOTE_DEADLINE_FRACTION)
@@ -175,7 +173,7 @@ class CommandBatcher:
         report_progress(timeout_seconds)
         results = await self._call([command.message for command in commands], timeout_seconds)
         return [
-            _to_pending_result(result) if isinstance(result, asyncio.Future) else parse_result(result)
+            _when_done(result, _parse_late_result) if isinstance(result, asyncio.Future) else parse_result(result)
             for result in results
         ]
 
@@ -191,6 +189,8 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
     """
 
     def convert(outcome: CommandOutcome) -> CommandOutcome:
+        if isinstance(outcome, BatchResultPendingError):
+            return _when_done(outcome.outcome, lambda done: convert(done.result()))
         if isinstance(outcome, UnavailableError) and outcome.code == HandlerTimeoutError.default_code:
             return InDoubtError(outcome.message, code=outcome.code)
         if isinstance(outcome, UnavailableError) and outcome.code == UnknownContractError.default_code:
@@ -198,31 +198,22 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
         is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
         return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome
 
-    return [
-        _map_pending_result(outcome, convert) if isinstance(outcome, BatchResultPendingError) else convert(outcome)
-        for outcome in outcomes
-    ]
+    return [convert(outcome) for outcome in outcomes]
 
 
-def _to_pending_result(result: "asyncio.Future[participant_pb2.Result]") -> BatchResultPendingError:
-    """Wrap the future of a slow command in a `BatchResultPendingError` that delivers the parsed outcome later."""
-    outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
-
-    def on_done(_: object) -> None:
-        error = InDoubtError("the service is stopping") if result.cancelled() else result.exception()
-        assert error is None or isinstance(error, DockyardError), "the stream multiplexer raises only DockyardError"
-        outcome.set_result(error or parse_result(result.result()))
-
-    result.add_done_callback(on_done)
-    return BatchResultPendingError(outcome)
-
-
-def _map_pending_result(
-    pending: BatchResultPendingError, transform: Callable[[CommandOutcome], CommandOutcome]
+def _when_done(
+    future: asyncio.Future[Any], to_outcome: Callable[[asyncio.Future[Any]], CommandOutcome]
 ) -> BatchResultPendingError:
+    """Return the placeholder for a slow command, which delivers `to_outcome(future)` once the future is done."""
     outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
-    pending.outcome.add_done_callback(lambda future: outcome.set_result(transform(future.result())))
+    future.add_done_callback(lambda done: outcome.set_result(to_outcome(done)))
     return BatchResultPendingError(outcome)
+
+
+def _parse_late_result(result: asyncio.Future[participant_pb2.Result]) -> CommandOutcome:
+    error = InDoubtError("the service is stopping") if result.cancelled() else result.exception()
+    assert error is None or isinstance(error, DockyardError), "the stream multiplexer raises only DockyardError"
+    return error or parse_result(result.result())
 
 
 def parse_result(result: participant_pb2.Result) -> CommandOutcome:
