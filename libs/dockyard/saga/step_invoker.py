@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace as replace_fields
@@ -78,47 +79,32 @@ DETAIL_LENGTH_MAX = 8192
 log = get_logger(__name__)
 
 
-class FailureClassifier:
-    """A classifier that distinguishes a participant outage from a failure of a single saga.
+def _classify_failure(error: DockyardError, started_at: float, responded_at: float) -> FaultKind:
+    """Classify a failed attempt as unavailable (no effect), without a response, or in doubt.
 
-    A missing response alone does not distinguish the two. So the classifier tracks when each activity, such as
-    `reserve-room.do`, last got a response for any saga.
+    A missing response alone does not distinguish a participant's outage from the failure of a single saga. So a timeout
+    counts as in doubt if the same activity of another saga got a response after this attempt began. So does an outside
+    system's error, if it got one shortly before.
+
+    Args:
+        error: The attempt's error.
+        started_at: When the attempt began, in monotonic seconds.
+        responded_at: When its activity last got a response for any saga, or minus infinity.
     """
-
-    def __init__(self) -> None:
-        self._last_response_at: dict[str, float] = {}
-
-    def record_response(self, activity: str, now: float) -> None:
-        """Record the time (monotonic seconds) at which a service last responded to an activity.
-
-        `classify` uses it to tell an outage from a timeout that affects only one saga.
-        """
-        self._last_response_at[activity] = now
-
-    def classify(self, activity: str, error: DockyardError, started_at: float) -> FaultKind:
-        """Classify a failed attempt as unavailable (no effect), without a response, or in doubt.
-
-        A timeout counts as in doubt if the same activity of another saga got a response after this attempt began at
-        `started_at` (monotonic seconds). So does an outside system's error, if it got one shortly before.
-        """
-        if error.code == HandlerTimeoutError.default_code:  # The participant is up, and this attempt has failed.
-            return FaultKind.IN_DOUBT
-        if isinstance(error, UnavailableError):
-            return FaultKind.QUEUED if error.code == QUEUE_TIMEOUT else FaultKind.UNAVAILABLE
-        if requested_wait_seconds(error):
-            return FaultKind.NO_RESPONSE
-        if error.code in NO_RESPONSE_CODES:
-            responded_to_others = self._last_response_at.get(activity, started_at) > started_at
-            return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
-        if error.code == CALL_FAILED and not error.retry_after_seconds:
-            responded_to_others = self._last_response_at.get(activity, -math.inf) > started_at - RECENT_SECONDS
-            return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
-        # A retry-after hint means that the participant is still working or is waiting for a dependency.
-        return (
-            FaultKind.NO_RESPONSE
-            if error.retry_after_seconds and not isinstance(error, RejectedError)
-            else FaultKind.IN_DOUBT
-        )
+    if error.code == HandlerTimeoutError.default_code:  # The participant is up, and this attempt has failed.
+        return FaultKind.IN_DOUBT
+    if isinstance(error, UnavailableError):
+        return FaultKind.QUEUED if error.code == QUEUE_TIMEOUT else FaultKind.UNAVAILABLE
+    if requested_wait_seconds(error):
+        return FaultKind.NO_RESPONSE
+    if error.code in NO_RESPONSE_CODES:
+        return FaultKind.IN_DOUBT if responded_at > started_at else FaultKind.NO_RESPONSE
+    if error.code == CALL_FAILED and not error.retry_after_seconds:
+        return FaultKind.IN_DOUBT if responded_at > started_at - RECENT_SECONDS else FaultKind.NO_RESPONSE
+    # A retry-after hint means that the participant is still working or is waiting for a dependency.
+    if error.retry_after_seconds and not isinstance(error, RejectedError):
+        return FaultKind.NO_RESPONSE
+    return FaultKind.IN_DOUBT
 
 
 class ActivityAttempt(msgspec.Struct, frozen=True):
@@ -193,7 +179,8 @@ class StepInvoker:
         self._participants = participants
         self._clock = clock
         self._breakpoint_seconds = breakpoint_seconds
-        self._classifier = FailureClassifier()
+        # When each activity, such as `reserve-room.do`, last got a response for any saga.
+        self._responded_at: defaultdict[str, float] = defaultdict(lambda: -math.inf)
 
     async def attempt(
         self,
@@ -278,13 +265,13 @@ class StepInvoker:
             if isinstance(step.do, WaitActivity):
                 return _end_wait(step, step.do, rejection)
             if rejection.code != REQUEST_FAILED:
-                self._classifier.record_response(f"{step.declared_name}.do", self._clock.monotonic())
+                self._responded_at[f"{step.declared_name}.do"] = self._clock.monotonic()
             entry = _to_rejected(step, rejection, is_stored=rejection.is_stored)
             return replace(entry, continues=step.continues_if_rejected and entry.is_stored)
         except PendingError:
             raise
         except DockyardError as error:
-            kind = self._classifier.classify(f"{step.declared_name}.do", error, started_at)
+            kind = _classify_failure(error, started_at, self._responded_at[f"{step.declared_name}.do"])
             had_no_effect = kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
             message = error.message if had_no_effect else format_error(error.code, error.message)
             awaits_rollout = may_wait and error.code == UnknownContractError.default_code
@@ -304,7 +291,7 @@ class StepInvoker:
         try:
             result = await self._perform(step, state, attempt)
         except DockyardError as error:
-            kind = self._classifier.classify(f"{step.declared_name}.undo", error, started_at)
+            kind = _classify_failure(error, started_at, self._responded_at[f"{step.declared_name}.undo"])
             message = to_safe_text(format_error(error.code, error.message))
             return UndoFailed(step.name, attempt.number, message, kind, requested_wait_seconds(error))
         return UndoDone(step.name, result)
@@ -314,7 +301,7 @@ class StepInvoker:
         failpoint(f"saga.before-call:{name}")
         try:
             result = await self._execute(activity, _with_request(activity, state, attempt, self._clock))
-            self._classifier.record_response(name, self._clock.monotonic())
+            self._responded_at[name] = self._clock.monotonic()
             return result
         except PendingError:
             raise
