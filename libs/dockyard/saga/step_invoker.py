@@ -151,13 +151,6 @@ class SagaParticipant(Protocol):
         ...
 
 
-def activity_failpoints(saga: SagaPlan) -> tuple[str, ...]:
-    """Return the names of the failpoints (fault injection hooks) around each activity of a saga."""
-    activities = [f"{step.name}.do" for step in saga.steps]
-    activities += [f"{step.name}.undo" for step in saga.steps if step.compensation]
-    return tuple(f"saga.{when}-call:{activity}" for activity in activities for when in ("before", "after"))
-
-
 class StepInvoker:
     """The invoker that makes one attempt of a step and returns a log entry for it.
 

@@ -13,7 +13,6 @@ from dockyard.process.failpoints import failpoint
 from dockyard.saga.definition import Condition, Items, SagaPlan
 from dockyard.saga.log import LogAppendRequest, LogConflictError, LogRecord, SagaLog, Verdict, row_locked_error
 from dockyard.saga.log_entries import CancelRequested
-from dockyard.saga.step_invoker import activity_failpoints
 from dockyard.telemetry import metrics
 
 # While another transaction has locked a saga's row, its write is repeated at this interval, up to this many times.
@@ -92,13 +91,10 @@ def write_failpoints(records: Sequence[LogRecord], *others: str) -> Iterator[Non
         failpoint(f"saga.after-{point}")
 
 
-def selection_writes(saga: SagaPlan) -> list[str]:
-    """Return the types of the log entries that store a saga's conditions and item lists."""
-    return sorted({SELECTION_WRITES[type(step.selector)] for step in saga.steps if step.selector})
-
-
 def saga_failpoints(saga: SagaPlan) -> tuple[str, ...]:
     """Return the names of a saga's failpoints, around each activity and log write."""
-    writes = (*WRITES, *WAIT_WRITES, *selection_writes(saga))
-    points = (f"saga.{when}-write:{write}" for write in writes for when in ("before", "after"))
-    return (*activity_failpoints(saga), *points)
+    selections = sorted({SELECTION_WRITES[type(step.selector)] for step in saga.steps if step.selector})
+    points = [f"call:{step.name}.do" for step in saga.steps]
+    points += [f"call:{step.name}.undo" for step in saga.steps if step.compensation]
+    points += [f"write:{write}" for write in (*WRITES, *WAIT_WRITES, *selections)]
+    return tuple(f"saga.{when}-{point}" for point in points for when in ("before", "after"))
