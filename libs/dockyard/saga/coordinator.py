@@ -3,7 +3,7 @@
 import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from sqlalchemy import Exists, ScalarSelect, SQLColumnExpression, Text, column, exists, literal_column, select, table
 
@@ -27,7 +27,7 @@ from dockyard.saga.outcome_service import OutcomeService
 from dockyard.saga.run import SagaStatus, to_abort_failure, transaction_id_of
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.undo import check_undo_steps, undoes_first_saga
-from dockyard.saga.versions import DeclaredSagas, register_sagas
+from dockyard.saga.versions import register_sagas
 from dockyard.saga.waits import SignalOutcome
 from dockyard.saga.writer import saga_failpoints
 from dockyard.transaction import Transaction, must_be_awaited
@@ -45,20 +45,12 @@ SAGAS = table(
 SUFFIX_PATTERN = re.compile(r"(/[A-Za-z0-9_-]{1,40}){0,4}")
 
 
-class RunningCoordinator:
+class RunningCoordinator(NamedTuple):
     """The parts of a coordinator that exist while its service runs."""
 
-    def __init__(
-        self,
-        context: FrameworkContext,
-        declared: DeclaredSagas,
-        source: DistributedTransactionSource | None,
-        participants: Sequence[str],
-    ) -> None:
-        self.runtime = CoordinatorRuntime(context, declared)
-        self.outcomes = OutcomeService(self.runtime, source)
-        self.admin = DistributedTransactionAdmin(self.runtime, source, participants)
-        context.get(CoordinatorDirectory).add(context.name, self.outcomes)
+    runtime: CoordinatorRuntime
+    outcomes: OutcomeService
+    admin: DistributedTransactionAdmin
 
 
 async def open_coordinator(
@@ -68,7 +60,10 @@ async def open_coordinator(
     participants: Sequence[str],
 ) -> RunningCoordinator:
     """Create the coordinator at startup. Raises `StartupError` if its sagas would strand unfinished ones."""
-    return RunningCoordinator(context, await register_sagas(context, sagas), source, participants)
+    runtime = CoordinatorRuntime(context, await register_sagas(context, sagas))
+    outcomes = OutcomeService(runtime, source)
+    context.get(CoordinatorDirectory).add(context.name, outcomes)
+    return RunningCoordinator(runtime, outcomes, DistributedTransactionAdmin(runtime, source, participants))
 
 
 def compile_sagas(
