@@ -278,11 +278,6 @@ class CompiledSaga:
     declaration: Declaration
 
     @property
-    def mode(self) -> ExecutionMode:
-        """Whether this is a saga, TCC or two-phase commit."""
-        return self.plan.mode
-
-    @property
     def is_abortable(self) -> bool:
         """False if the first declared step is a pivot in another system, which leaves nothing to decide."""
         return any(isinstance(step.do, LocalActivity) and step.do.decision for step in self.plan.steps)

@@ -466,7 +466,7 @@ class CoordinatorRuntime:
 
     def _to_status(self, instance: SagaInstance, state: SagaState) -> SagaStatus:
         # A status needs no steps, and all versions of a saga have the same mode.
-        mode = next((saga.mode for saga in self.declared.sagas.values() if saga.plan.name == instance.saga), None)
+        mode = next((saga.plan.mode for (name, _), saga in self.declared.sagas.items() if name == instance.saga), None)
         if mode is None:
             raise other_steps_error(instance.saga, instance.version)
         return SagaStatus(instance.saga_id, describe_state(state), state.failure, state.results, mode, state.pending)

@@ -11,7 +11,7 @@ accepts the first. See docs/coordination.md and docs/replicas.md.
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextvars import Context
 
 from dockyard.clock import Clock, IdGenerator
@@ -54,6 +54,9 @@ class SagaScheduler:
         can_run: Returns False for a stored saga that this process should leave to another replica for now.
         committer: Commits a step together with its log entries, if both are in the same database.
         guard: Counts the crashes during the first attempts after a takeover, so that a saga that causes them is parked.
+
+    Attributes:
+        drivers: The sagas that this process is running, by id.
     """
 
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
@@ -86,7 +89,7 @@ class SagaScheduler:
         self._clock = clock
         self._can_run = can_run
         self._group: asyncio.TaskGroup | None = None
-        self._drivers: dict[str, SagaDriver] = {}
+        self.drivers: dict[str, SagaDriver] = {}
         self._counts: Counter[str] = Counter()
         # The kinds that may have sagas waiting for their turn.
         self._backlogged: set[str] = set()
@@ -126,14 +129,9 @@ class SagaScheduler:
         """Look for runnable sagas now, because a committed transaction has made one runnable."""
         self._should_poll.set()
 
-    @property
-    def drivers(self) -> Mapping[str, SagaDriver]:
-        """The sagas that this process is running, by id."""
-        return self._drivers
-
     def request_cancel(self, saga_id: str, reason: str, code: str = CANCEL_REQUESTED) -> None:
         """Make a saga compensate if this process is running it, unless its pivot may have been applied."""
-        if driver := self._drivers.get(saga_id):
+        if driver := self.drivers.get(saga_id):
             driver.request_cancel(CancelRequested(reason, code))
 
     async def _run_as_member(self) -> None:
@@ -148,7 +146,7 @@ class SagaScheduler:
                 finally:
                     self._group = None
         finally:
-            self._drivers.clear()
+            self.drivers.clear()
             self._counts.clear()
 
     async def _ask_periodically(self) -> None:
@@ -172,7 +170,7 @@ class SagaScheduler:
         now = self._clock.monotonic()
         self._skipped_until = {saga_id: until for saga_id, until in self._skipped_until.items() if until > now}
         rooms = {kind: self._room(kind) for kind in self._limits}
-        found = await self._log.find_runnable(rooms, self._other_owners(), [*self._drivers, *self._skipped_until])
+        found = await self._log.find_runnable(rooms, self._other_owners(), [*self.drivers, *self._skipped_until])
         counts = Counter(stored.instance.saga for stored in found.values() if stored and not stored.is_urgent)
         self._backlogged = {kind for kind, room in rooms.items() if counts[kind] >= room.ordinary}
         for saga_id, stored in found.items():
@@ -221,10 +219,10 @@ class SagaScheduler:
         plan, room = self._plans[_key(instance)], self._room(instance.saga)
         if not (room.urgent if stored.is_urgent else room.ordinary):
             self._backlogged.add(instance.saga)
-        elif self._group is not None and token and instance.saga_id not in self._drivers:
-            driver = self._drivers[instance.saga_id] = SagaDriver(self._context, plan, stored, token)
+        elif self._group is not None and token and instance.saga_id not in self.drivers:
+            driver = self.drivers[instance.saga_id] = SagaDriver(self._context, plan, stored, token)
             self._counts[instance.saga] += 1
-            metrics.SAGAS_RUNNING.set(len(self._drivers))
+            metrics.SAGAS_RUNNING.set(len(self.drivers))
             # A turn after a crash has none of the request's context variables, so the first one must not have them.
             self._group.create_task(self._drive(driver, instance), context=Context())
 
@@ -243,9 +241,9 @@ class SagaScheduler:
                 case _:
                     log.exception("saga failed unexpectedly; a replica will take it over", extra=extra)
         finally:
-            del self._drivers[instance.saga_id]
+            del self.drivers[instance.saga_id]
             self._counts[instance.saga] -= 1
-            metrics.SAGAS_RUNNING.set(len(self._drivers))
+            metrics.SAGAS_RUNNING.set(len(self.drivers))
             self._poll_if_room(instance.saga)
             if instance.turn and driver.has_ended:
                 self._pass_turn_soon(instance.turn)

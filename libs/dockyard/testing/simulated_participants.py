@@ -217,7 +217,7 @@ def _stored(rejection: RejectedError) -> RejectedError:
 
 def _name_in_plan(step: Step, saga: CompiledSaga) -> str:
     is_renamed = step.kind is StepKind.PIVOT and all(step.name != other.name for other in saga.plan.steps)
-    return DECISION_STEPS[saga.mode] if is_renamed else step.name_in(saga.mode)
+    return DECISION_STEPS[saga.plan.mode] if is_renamed else step.name_in(saga.plan.mode)
 
 
 def _to_key(key: Any) -> str:

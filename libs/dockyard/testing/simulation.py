@@ -135,7 +135,7 @@ class SimulatedSaga(StepResults):
     def __init__(
         self, saga: CompiledSaga, instance: SagaInstance, participants: ScriptedParticipants, clock: VirtualClock
     ) -> None:
-        super().__init__({}, saga.mode)
+        super().__init__({}, saga.plan.mode)
         self._saga, self._plan, self._instance = saga, saga.plan, instance
         self._participants, self._clock = participants, clock
         names = [LOCAL, EXTERNAL, FINDER, *(activity.participant for activity in saga.remote_activities)]
