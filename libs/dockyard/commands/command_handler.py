@@ -112,11 +112,13 @@ class CommandHandler(Generic[RequestT, ResultT]):
         self.name = name or name_of(function).strip("_").replace("_", "-")
         self.function = function
         self._get_context = get_context
-        self._options = options
+        self.timeout_seconds = options.timeout_seconds
+        self._group_commit = options.group_commit
         self._ordering_key = ordering_key
         self._reject_concurrent = reject_concurrent
         self._result_codec: Codec[ResultT] = _result_codec(function)
-        self._request_type = _request_type(function)
+        self.result_type = self._result_codec.type
+        self.request_type = _request_type(function)
         self._prefetch: PrefetchFunction[RequestT] | None = None
         self._keep_keys: KeepKeys | None = None
         self._key_locks = KeyedLocks()
@@ -163,7 +165,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         refuse_inside_transaction(f"await the command {name}", remedy)
         if key is None:
             return await self._submit(_CommandRequest(request))
-        content = fingerprint_of(request if fingerprint is None else fingerprint, declared=self._request_type)
+        content = fingerprint_of(request if fingerprint is None else fingerprint, declared=self.request_type)
         content = with_http_digest(content, key, self.name)
         key = callers_key(key)
         claim_request = key_claim_request(key, self.name, content)
@@ -186,26 +188,11 @@ class CommandHandler(Generic[RequestT, ResultT]):
         return self._replay(record) if record else None
 
     @property
-    def result_type(self) -> Any:
-        """The type of the result that is stored for retries."""
-        return self._result_codec.type
-
-    @property
-    def request_type(self) -> Any:
-        """The annotation of the handler's request."""
-        return self._request_type
-
-    @property
     def request_codec(self) -> Codec[RequestT]:
         """The codec with which a timer stores a request. Raises `TypeError` if the request's type has none."""
-        if not isinstance(self._request_type, type):
+        if not isinstance(self.request_type, type):
             raise TypeError(f"{self.name} can be scheduled only if its request is annotated with one class, or None")
-        return codec_for(self._request_type, keeps_unset=True)
-
-    @property
-    def timeout_seconds(self) -> float | None:
-        """The handler's timeout, or None for the default."""
-        return self._options.timeout_seconds
+        return codec_for(self.request_type, keeps_unset=True)
 
     def prefetch(self, load: PrefetchFunction[RequestT]) -> PrefetchFunction[RequestT]:
         """Declare `async def load(tx, requests)`, which loads the rows of a whole group with one query.
@@ -229,7 +216,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
 
         async def keep(unit: UnitOfWork, payloads: Sequence[bytes]) -> Sequence[bool]:
             work = partial(hook, Transaction(unit), [self._result_codec.decode(payload) for payload in payloads])
-            invocation = Invocation(name_of(hook), work, self._options.timeout_seconds)
+            invocation = Invocation(name_of(hook), work, self.timeout_seconds)
             return await run_handler(unit.context.settings, unit.connection, invocation)
 
         self._keep_keys = keep
@@ -267,7 +254,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
 
     def _create_executor(self, context: FrameworkContext) -> Executor[_CommandRequest, Outcome]:
         linger = context.get(self._create_cohorts).linger_seconds
-        return Executor(context, self.name, self._run, group_commit=self._options.group_commit, linger=linger)
+        return Executor(context, self.name, self._run, group_commit=self._group_commit, linger=linger)
 
     def _create_cohorts(self, context: FrameworkContext) -> CohortScheduler:
         return CohortScheduler(
@@ -296,7 +283,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
             known = known_result(verdict)
             queued.is_replay = known is not None
             work = partial(self._invoke, unit, queued)
-            invocation = Invocation(name_of(self.function), work, self._options.timeout_seconds, queued.variables)
+            invocation = Invocation(name_of(self.function), work, self.timeout_seconds, queued.variables)
             plans[queued] = known or NewInvocation(invocation)
         return plans
 
