@@ -283,7 +283,8 @@ class ParticipantRuntime:
         There may be one command for each transaction id and step, and none may be a prepare.
         """
         outcomes: dict[ActionCommand, Any] = {}
-        for name, group in group_by_action(commands):
+        for name in sorted({command.action.name for command in commands}):  # All batches take locks in one order.
+            group = [command for command in commands if command.action.name == name]
             outcomes.update(zip(group, await self._get(name).execute_in_unit(unit, group), strict=True))
         return [outcomes[command] for command in commands]
 
@@ -292,11 +293,3 @@ class ParticipantRuntime:
             known = ", ".join(sorted(self.actions)) or "none"
             raise UnknownContractError(f"{self.context.name} has no action {name}; its actions are: {known}")
         return self.actions[name]
-
-
-def group_by_action(commands: Sequence[ActionCommand]) -> list[tuple[str, list[ActionCommand]]]:
-    """Group commands by their action's name. The groups are sorted, so that all batches take locks in one order."""
-    groups: dict[str, list[ActionCommand]] = {}
-    for command in commands:
-        groups.setdefault(command.action.name, []).append(command)
-    return sorted(groups.items())
