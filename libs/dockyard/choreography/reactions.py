@@ -34,7 +34,7 @@ from dockyard.idempotency.postgres_barrier import PostgresBarrier, may_be_purged
 from dockyard.idempotency.results import from_outcome, known_result, record_outcomes, to_stored
 from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
 from dockyard.messaging.topics import Topic
-from dockyard.participant.action_command import ActionCommand, OutcomeListeners, Pending, RecordedOutcomes
+from dockyard.participant.action_command import ActionCommand, Pending, RecordedOutcomes, outcome_listeners
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
@@ -129,7 +129,7 @@ class RuleRunner:
         for rule in self._rules.values():
             if rule.action.name not in action_names:
                 raise StartupError(f"a choreography rule needs {rule.action}; implement it with `service.action`")
-        context.get(OutcomeListeners).add(self._publish_deferred)
+        context.get(outcome_listeners).append(self._publish_deferred)
 
     def _find_rule(self, topic: Topic, event: object) -> Rule:
         return self._rules[_trigger_name(topic, type(event))]

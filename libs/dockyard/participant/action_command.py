@@ -116,23 +116,12 @@ class ActionCommand:
 
 
 class Pending:
-    """The outcome of a command that was accepted, and whose result `OutcomeListeners` will receive."""
+    """The outcome of a command that was accepted, and whose result the `outcome_listeners` will receive."""
 
 
-class OutcomeListeners:
-    """The functions that run in each transaction that records outcomes of a service's external actions."""
+def outcome_listeners(_: FrameworkContext) -> list[OutcomeListener]:
+    """Create the list of functions that run in each transaction that records outcomes of a service's external actions.
 
-    def __init__(self, context: FrameworkContext) -> None:
-        self._listeners: list[OutcomeListener] = []
-
-    def __bool__(self) -> bool:
-        return bool(self._listeners)
-
-    def add(self, listener: OutcomeListener) -> None:
-        """Register a listener at startup."""
-        self._listeners.append(listener)
-
-    async def notify(self, unit: UnitOfWork, outcomes: RecordedOutcomes) -> None:
-        """Run the listeners in the unit of work that records `outcomes`."""
-        for listener in self._listeners:
-            await listener(unit, outcomes)
+    Get it with `context.get`, and append to it at startup.
+    """
+    return []

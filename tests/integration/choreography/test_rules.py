@@ -19,7 +19,7 @@ from dockyard.context.unit_of_work import open_unit
 from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
 from dockyard.handlers.executor import HandlerOptions
 from dockyard.idempotency.barrier import BarrierKey, Operation
-from dockyard.participant.action_command import ActionCommand, OutcomeListeners, Pending
+from dockyard.participant.action_command import ActionCommand, Pending, outcome_listeners
 from dockyard.participant.action_handler import ActionHandler
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry.tracing import parse_trace_id
@@ -314,5 +314,6 @@ async def test_a_pending_outcome_is_published_once_after_a_restart(settings: Ser
     async with service.running(settings, background_tasks=False):
         for _ in range(2):
             async with open_unit(service.registry.context) as unit:
-                await unit.context.get(OutcomeListeners).notify(unit, recorded)
+                for listener in unit.context.get(outcome_listeners):
+                    await listener(unit, recorded)
         assert await read_outbox(service, OUTCOMES) == [("a", Outcome("reserved for 70")), ("b", Outcome("sold-out"))]

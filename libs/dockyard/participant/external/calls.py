@@ -27,7 +27,7 @@ from dockyard.handlers.signatures import name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import Outcome, StoredResult, encode_result, to_stored
-from dockyard.participant.action_command import ActionCommand, OutcomeListeners
+from dockyard.participant.action_command import ActionCommand, outcome_listeners
 from dockyard.participant.external.call_table import CallWriter, UnfinishedCall, record_failure
 from dockyard.participant.external.functions import DeclaredFunctions, decode_argument, identify_call
 from dockyard.participant.external.pending import check_pending
@@ -92,7 +92,7 @@ class ExternalExecutor:
         context.on_drain(self._drain)
         self._two_phase = TwoPhaseResource(context, name, self.recorder.vote)
         self._writer = None if has_hooks else context.get(CallWriter)
-        self._listeners = None if is_private else context.get(OutcomeListeners)
+        self._listeners = None if is_private else context.get(outcome_listeners)
         group_commit = functions.options.group_commit or not has_hooks
         self._begins: Executor[ActionCommand, Progress] = Executor(
             context, f"begin {name}", partial(self.recorder.begin, will_call=True), group_commit=group_commit

@@ -25,7 +25,7 @@ from dockyard.idempotency.results import (
     to_stored,
 )
 from dockyard.jobs.queue import JobQueue
-from dockyard.participant.action_command import ActionCommand, OutcomeListeners
+from dockyard.participant.action_command import ActionCommand, outcome_listeners
 from dockyard.participant.external import call_table
 from dockyard.participant.external.call_table import StepRecords, UnfinishedCall
 from dockyard.participant.external.functions import DeclaredFunctions, Hook, decode_argument
@@ -273,7 +273,8 @@ class CallRecorder:
         """Publish the events that have waited for these answers."""
         if answers:
             outcomes = [(command.key, from_outcome(answer, self._codec)) for command, answer in answers.items()]
-            await unit.context.get(OutcomeListeners).notify(unit, outcomes)
+            for listener in unit.context.get(outcome_listeners):
+                await listener(unit, outcomes)
 
     async def _run_before_hooks(
         self, unit: UnitOfWork, calls: Sequence[UnfinishedCall]
