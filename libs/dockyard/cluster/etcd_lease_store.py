@@ -75,7 +75,7 @@ class EtcdLeaseStore:
         if token not in members:
             raise lease_lost_error(token)
         self._keys = {item: member["key"] for item, member in members.items()}
-        return [Member(item, _decode_base64(members[item].get("value", "")).decode()) for item in sorted(members)]
+        return [Member(item, base64.b64decode(members[item].get("value", "")).decode()) for item in sorted(members)]
 
     async def release(self, token: int) -> None:
         """End a lease by deleting its member key from etcd."""
@@ -95,10 +95,8 @@ class EtcdLeaseStore:
             try:
                 response = await self._client.post(f"{endpoint}/v3/{path}", json=body)
             except httpx.HTTPError as http_error:
-                error, may_have_been_sent = (
-                    http_error,
-                    may_have_been_sent or not isinstance(http_error, httpx.ConnectError | httpx.ConnectTimeout),
-                )
+                error = http_error
+                may_have_been_sent |= not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
             else:
                 if response.is_success:
                     return response.json()
@@ -113,7 +111,3 @@ class EtcdLeaseStore:
 
 def _encode_base64(data: bytes) -> str:
     return base64.b64encode(data).decode()
-
-
-def _decode_base64(text: str) -> bytes:
-    return base64.b64decode(text)
