@@ -108,13 +108,9 @@ _DO_ATTEMPTS = (ConditionDecided, ItemsDecided, StepDone, DefaultUsed, StepPendi
 _UNDO_ATTEMPTS = (UndoDone, UndoFailed)
 
 
-def _self_transitions(phase: SagaPhase, *entries: type[BaseLogEntry]) -> dict[type[BaseLogEntry], SagaPhase]:
-    return dict.fromkeys(entries, phase)
-
-
 TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
     SagaPhase.RUNNING: {
-        **_self_transitions(SagaPhase.RUNNING, Started, TakenOver, CancelRequested, *_DO_ATTEMPTS),
+        **dict.fromkeys((Started, TakenOver, CancelRequested, *_DO_ATTEMPTS), SagaPhase.RUNNING),
         PivotDecided: SagaPhase.COMMITTING,
         UndoDecided: SagaPhase.COMPENSATING,
         Suspended: SagaPhase.WAITING_RUNNING,
@@ -122,46 +118,46 @@ TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
         Ended: SagaPhase.ENDED,
     },
     SagaPhase.COMMITTING: {
-        **_self_transitions(SagaPhase.COMMITTING, TakenOver, CancelRequested, *_DO_ATTEMPTS),
+        **dict.fromkeys((TakenOver, CancelRequested, *_DO_ATTEMPTS), SagaPhase.COMMITTING),
         UndoDecided: SagaPhase.COMPENSATING,
         Suspended: SagaPhase.WAITING_COMMITTING,
         Parked: SagaPhase.PARKED_COMMITTING,
         Ended: SagaPhase.ENDED,
     },
     SagaPhase.WAITING_RUNNING: {
-        **_self_transitions(SagaPhase.WAITING_RUNNING, CancelRequested),
+        CancelRequested: SagaPhase.WAITING_RUNNING,
         WokeUp: SagaPhase.RUNNING,
         Parked: SagaPhase.PARKED_RUNNING,
     },
     SagaPhase.WAITING_COMMITTING: {
-        **_self_transitions(SagaPhase.WAITING_COMMITTING, CancelRequested),
+        CancelRequested: SagaPhase.WAITING_COMMITTING,
         WokeUp: SagaPhase.COMMITTING,
         Parked: SagaPhase.PARKED_COMMITTING,
     },
     SagaPhase.COMPENSATING: {
-        **_self_transitions(SagaPhase.COMPENSATING, TakenOver, CancelRequested, *_UNDO_ATTEMPTS),
+        **dict.fromkeys((TakenOver, CancelRequested, *_UNDO_ATTEMPTS), SagaPhase.COMPENSATING),
         Parked: SagaPhase.PARKED_COMPENSATING,
         Ended: SagaPhase.ENDED,
     },
     SagaPhase.PARKED_RUNNING: {
-        **_self_transitions(SagaPhase.PARKED_RUNNING, CancelRequested),
+        CancelRequested: SagaPhase.PARKED_RUNNING,
         Resumed: SagaPhase.RUNNING,
         Skipped: SagaPhase.RUNNING,
         ForceClosed: SagaPhase.ENDED,
     },
     SagaPhase.PARKED_COMMITTING: {
-        **_self_transitions(SagaPhase.PARKED_COMMITTING, CancelRequested),
+        CancelRequested: SagaPhase.PARKED_COMMITTING,
         Resumed: SagaPhase.COMMITTING,
         Skipped: SagaPhase.COMMITTING,
         ForceClosed: SagaPhase.ENDED,
     },
     SagaPhase.PARKED_COMPENSATING: {
-        **_self_transitions(SagaPhase.PARKED_COMPENSATING, CancelRequested),
+        CancelRequested: SagaPhase.PARKED_COMPENSATING,
         Resumed: SagaPhase.COMPENSATING,
         Skipped: SagaPhase.COMPENSATING,
         ForceClosed: SagaPhase.ENDED,
     },
-    SagaPhase.ENDED: _self_transitions(SagaPhase.ENDED, CancelRequested),
+    SagaPhase.ENDED: {CancelRequested: SagaPhase.ENDED},
 }
 
 
