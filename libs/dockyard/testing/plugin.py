@@ -51,10 +51,8 @@ def system(request: pytest.FixtureRequest, _shared_systems: _SharedSystems) -> "
         _shared_systems.running[description.sources] = _shared_systems.stack.enter_context(run_system(description))
     running = _shared_systems.running[description.sources]
     running.start_stopped_services()
-    running.crash_sample, running.report_progress = (
-        request.config.getoption("crash_sample"),
-        partial(_show, request.config),
-    )
+    running.crash_sample = request.config.getoption("crash_sample")
+    running.report_progress = partial(_show, request.config)
     logs = {name: running.platform.home.log(name) for name in description.standalone_names}
     sizes = {name: log.stat().st_size for name, log in logs.items()}
     yield running

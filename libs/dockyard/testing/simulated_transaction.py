@@ -126,10 +126,8 @@ class SimulatedTransaction(Transaction):
         key: str | None = None,
     ) -> None:
         """Record a timer, if its request and its time are valid."""
-        due_at, key = (
-            self.now + check_due_time(command, after, at, self.now),
-            self.new_id("tmr") if key is None else key,
-        )
+        due_at = self.now + check_due_time(command, after, at, self.now)
+        key = self.new_id("tmr") if key is None else key
         encode_timer(command, request, key)
         self.store.timers[command.name, key] = ScheduledTimer(command, request, due_at, key)
 
