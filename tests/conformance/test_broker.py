@@ -1,13 +1,12 @@
-"""Conformance suite for message brokers. An adapter that passes it can replace the Redis Streams adapter."""
+"""Tests of what the outbox relay and the consumers require of the message broker."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
-from typing import Protocol
 
 import pytest_asyncio
 
-from dockyard.messaging.broker import BrokerPublisher, BrokerSubscriber, NumberShift
+from dockyard.messaging.broker import NumberShift
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.server_processes import NAMESPACE
@@ -18,12 +17,8 @@ AT = datetime(2026, 1, 31, 12, tzinfo=UTC)
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
-class BrokerUnderTest(BrokerPublisher, BrokerSubscriber, Protocol):
-    """The interface of a message broker under test, which is both a publisher and a subscriber."""
-
-
 @pytest_asyncio.fixture
-async def broker(clean_redis: str) -> AsyncIterator[BrokerUnderTest]:
+async def broker(clean_redis: str) -> AsyncIterator[RedisStreamsBroker]:
     broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
     yield broker
     await broker.close()
@@ -33,11 +28,11 @@ def events(*ids: str) -> list[OutgoingEvent]:
     return [OutgoingEvent(id_, "trips", "Test", "/services/trips", "trip_1", AT, TRACEPARENT, b"\0\xff") for id_ in ids]
 
 
-async def read(broker: BrokerUnderTest, after: int = 0, count: int = 100) -> list[tuple[int, str]]:
+async def read(broker: RedisStreamsBroker, after: int = 0, count: int = 100) -> list[tuple[int, str]]:
     return [(delivery.number, delivery.id) for delivery in await broker.read({STREAM: after}, count, 0)]
 
 
-async def test_an_event_arrives_as_it_was_added(broker: BrokerUnderTest) -> None:
+async def test_an_event_arrives_as_it_was_added(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     assert await broker.publish({STREAM: (0, events("a"))}) == {STREAM: 1}
     (delivery,) = await broker.read({STREAM: 0, OTHER: 0}, 10, 0)
@@ -46,7 +41,7 @@ async def test_an_event_arrives_as_it_was_added(broker: BrokerUnderTest) -> None
     assert (delivery.data, delivery.stream, delivery.number) == (b"\0\xff", STREAM, 1)
 
 
-async def test_delivery_reports_its_age(broker: BrokerUnderTest) -> None:
+async def test_delivery_reports_its_age(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a"))})
     (fresh,) = await broker.read({STREAM: 0}, 1, 0)
@@ -56,14 +51,14 @@ async def test_delivery_reports_its_age(broker: BrokerUnderTest) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_events_are_read_in_order_after_an_offset(broker: BrokerUnderTest) -> None:
+async def test_events_are_read_in_order_after_an_offset(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a", "b", "c", "d"))})
     assert await read(broker, 1, 2) == [(2, "b"), (3, "c")]
     assert await read(broker, 4) == []
 
 
-async def test_repeated_publish_adds_no_duplicates(broker: BrokerUnderTest) -> None:
+async def test_repeated_publish_adds_no_duplicates(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a", "b"))})
     assert await broker.publish({STREAM: (0, events("a", "b", "c"))}) == {STREAM: 2}
@@ -71,7 +66,7 @@ async def test_repeated_publish_adds_no_duplicates(broker: BrokerUnderTest) -> N
     assert await read(broker) == [(1, "a"), (2, "b")]
 
 
-async def test_blocking_read_returns_a_multi_stream_publish_together(broker: BrokerUnderTest) -> None:
+async def test_blocking_read_returns_a_multi_stream_publish_together(broker: RedisStreamsBroker) -> None:
     """Check that a blocked broker read returns all events of one publish together, even across streams.
 
     A consumer that woke once per stream would process several small batches instead of one.
@@ -89,13 +84,13 @@ async def test_blocking_read_returns_a_multi_stream_publish_together(broker: Bro
         ]
 
 
-async def test_publish_after_a_gap_or_to_a_missing_stream_adds_nothing(broker: BrokerUnderTest) -> None:
+async def test_publish_after_a_gap_or_to_a_missing_stream_adds_nothing(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     assert await broker.publish({STREAM: (1, events("b")), OTHER: (0, events("a"))}) == {STREAM: 0, OTHER: -1}
     assert await read(broker) == []
 
 
-async def test_stream_can_be_recreated_at_any_offset(broker: BrokerUnderTest) -> None:
+async def test_stream_can_be_recreated_at_any_offset(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a"))})
     await broker.commit_offsets("g", {STREAM: 1})
@@ -106,7 +101,7 @@ async def test_stream_can_be_recreated_at_any_offset(broker: BrokerUnderTest) ->
     assert await read(broker) == [(8, "h")]
 
 
-async def test_stream_info_reports_the_retained_range_and_offsets(broker: BrokerUnderTest) -> None:
+async def test_stream_info_reports_the_retained_range_and_offsets(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 2)
     assert (await broker.describe_streams({STREAM: ["g"]}))[STREAM].is_intact("w", 2, 2)
     await broker.publish({STREAM: (2, events("c", "d"))})
@@ -122,7 +117,7 @@ async def test_stream_info_reports_the_retained_range_and_offsets(broker: Broker
     assert (stream_info[STREAM].last_event_id, stream_info[STREAM].group_offsets) == ("d", {"g": 3})
 
 
-async def test_trimming_is_reported_and_keeps_newer_events(broker: BrokerUnderTest) -> None:
+async def test_trimming_is_reported_and_keeps_newer_events(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events(*(f"{number}" for number in range(1, 301))))})
     await broker.trim({STREAM: 290})
@@ -135,11 +130,11 @@ async def test_trimming_is_reported_and_keeps_newer_events(broker: BrokerUnderTe
     assert (info.is_intact("w", 300, 300), info.count, info.last_event_id) == (True, 0, "300")
 
 
-async def open_request(broker: BrokerUnderTest) -> Mapping[str, str]:
+async def open_request(broker: RedisStreamsBroker) -> Mapping[str, str]:
     return (await broker.describe_streams({STREAM: ["g"]}))[STREAM].verification_requests
 
 
-async def test_a_stream_is_unverified_until_its_newest_request_is_confirmed(broker: BrokerUnderTest) -> None:
+async def test_a_stream_is_unverified_until_its_newest_request_is_confirmed(broker: RedisStreamsBroker) -> None:
     for stream in (STREAM, OTHER):
         await broker.reset_stream(stream, "w", 0)
     assert await open_request(broker) == {}
@@ -152,7 +147,7 @@ async def test_a_stream_is_unverified_until_its_newest_request_is_confirmed(brok
     assert (await broker.find_unverified("g", [STREAM, OTHER]), await open_request(broker)) == (set(), {})
 
 
-async def test_a_reset_answers_a_verification_request(broker: BrokerUnderTest) -> None:
+async def test_a_reset_answers_a_verification_request(broker: RedisStreamsBroker) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.request_verification("g", [STREAM])
     await broker.reset_stream(STREAM, "w", 5)

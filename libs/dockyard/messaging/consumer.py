@@ -23,10 +23,10 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Connection
 from dockyard.db.errors import translate_errors
 from dockyard.jobs.table import append_jobs
-from dockyard.messaging.broker import BrokerSubscriber
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.external_subscriber import ExternalSubscriber
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.retry_queue import AfterCommit, MessageHandler, RetryQueue, to_job
 from dockyard.messaging.topics import Topic, subscribed_streams, topic_of
 from dockyard.messaging.tracing import process_spans
@@ -96,7 +96,7 @@ class Consumer:
     def __init__(  # noqa: PLR0913  (independent keyword-only options)
         self,
         context: FrameworkContext,
-        broker: BrokerSubscriber,
+        broker: RedisStreamsBroker,
         topic: Topic,
         subscriber: str,
         apply: MessageHandler,

@@ -12,8 +12,8 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection
-from dockyard.messaging.broker import BrokerPublisher
 from dockyard.messaging.event_envelopes import OutgoingEvent, check_key
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
 from dockyard.messaging.topics import Topic, stream_for
 from dockyard.payloads import check_size
@@ -52,7 +52,7 @@ class Publisher:
         if self._relay is not None:
             unit.after_commit(self._relay.wake_lazily if lazy else self._relay.wake)
 
-    def start(self, topics: Collection[Topic], broker: BrokerPublisher | None) -> None:
+    def start(self, topics: Collection[Topic], broker: RedisStreamsBroker | None) -> None:
         """Accept events for the given topics, and start the relay. Without a broker, events stay in the outbox."""
         context, self._topics = self._context, topics
         if topics and broker is not None:

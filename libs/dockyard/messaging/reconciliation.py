@@ -14,7 +14,8 @@ from dockyard.clock import Clock
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import DockyardError
-from dockyard.messaging.broker import BrokerPublisher, BrokerStreamInfo, NumberShift
+from dockyard.messaging.broker import BrokerStreamInfo, NumberShift
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.process import lag_registry
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
@@ -156,7 +157,11 @@ class StreamReconciler:
     """
 
     def __init__(
-        self, database: Database, broker: BrokerPublisher, groups_by_stream: Mapping[str, Sequence[str]], clock: Clock
+        self,
+        database: Database,
+        broker: RedisStreamsBroker,
+        groups_by_stream: Mapping[str, Sequence[str]],
+        clock: Clock,
     ) -> None:
         self._database = database
         self._broker = broker

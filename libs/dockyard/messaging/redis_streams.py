@@ -92,6 +92,9 @@ log = get_logger(__name__)
 class RedisStreamsBroker:
     """A message broker adapter that publishes and reads events with Redis Streams.
 
+    Every operation raises `UnavailableError` if Redis is unreachable or refuses it. The operation may still have taken
+    effect.
+
     Args:
         redis: The client, which `close` closes.
         namespace: Prefix of every key. Brokers with different namespaces do not see each other's events.
@@ -185,7 +188,10 @@ class RedisStreamsBroker:
         }
 
     async def reset_stream(self, stream: str, writer: str, after: int, shift: NumberShift = NO_SHIFT) -> None:
-        """Replace a Redis stream with an empty one whose next event has the number `after + 1`."""
+        """Replace a Redis stream with an empty one whose next event has the number `after + 1`.
+
+        The new stream belongs to the outbox `writer`, and has no consumer offsets. Consumers can look up `shift`.
+        """
         key, metadata_key = self._stream_prefix + stream, self._metadata_prefix + stream
         metadata: dict[Any, Any] = {
             WRITER_FIELD: writer,
@@ -203,7 +209,15 @@ class RedisStreamsBroker:
             await pipeline.execute()
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        """Append events to each Redis stream that ends at the expected event number, and return the last numbers."""
+        """Append events to each Redis stream that ends at the expected event number, and return the last numbers.
+
+        Args:
+            batches: Maps each stream to its expected last number and the events that follow it. A batch is appended
+                completely or not at all.
+
+        Returns:
+            The last number of each stream after the call, or -1 for a stream that does not exist.
+        """
         # One MULTI block, so that a consumer blocked on several streams wakes once and receives all the events.
         async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
             for stream, (after, events) in batches.items():
@@ -228,7 +242,10 @@ class RedisStreamsBroker:
             await pipeline.execute()
 
     async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
-        """Read the events after each stream's offset in `after` from Redis, waiting up to the timeout for the first."""
+        """Read the events after each stream's offset in `after` from Redis, waiting up to the timeout for the first.
+
+        Each stream yields up to `count` events. They are in order, but have gaps if Redis has lost data.
+        """
         last_ids: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
         # BLOCK 0 would wait forever, and Redis expires short waits late (at its `hz` rate). So a zero timeout does not
         # block at all.
@@ -241,7 +258,10 @@ class RedisStreamsBroker:
         return _parse_deliveries(response, self._stream_prefix, seconds_now * 1000 + micros // 1000)
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
-        """Store a consumer group's offsets in Redis, and return up to where each stream may have been deleted."""
+        """Store a consumer group's offsets in Redis, and return up to where each stream may have been deleted.
+
+        The offsets must already be durable in the consumer's database.
+        """
         metadata = await self._report(group, OFFSET_KEY, offsets)
         return {stream: _to_number(fields.get(TRIMMED_FIELD)) for stream, fields in metadata.items()}
 
@@ -251,11 +271,11 @@ class RedisStreamsBroker:
         return NumberShift(_to_number(fields.get(SHIFT_UPTO_FIELD)), _to_number(fields.get(SHIFT_BY_FIELD)))
 
     async def request_verification(self, group: str, streams: Collection[str]) -> None:
-        """Store a consumer group's new verification request for each Redis stream."""
+        """Ask the relays of existing streams to compare them with their outboxes. This replaces earlier requests."""
         await self._report(group, REQUEST_KEY, dict.fromkeys(streams, secrets.token_hex(8)))
 
     async def find_unverified(self, group: str, streams: Collection[str]) -> set[str]:
-        """Return the Redis streams for which a group's newest verification request has not been confirmed."""
+        """Return those of `streams` that have been neither confirmed nor reset since the group's newest request."""
         infos = await self.describe_streams({stream: [group] for stream in streams})
         return {stream for stream in streams if stream not in infos or infos[stream].verification_requests}
 

@@ -13,9 +13,9 @@ from dockyard.clock import Clock, wait_for_event
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import DockyardError
-from dockyard.messaging.broker import BrokerPublisher
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.reconciliation import NUMBERING_BATCH_SIZE_MAX, StreamReconciler
+from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import Topic, published_streams, topic_of
 from dockyard.messaging.tracing import start_publish_span
 from dockyard.process.background_tasks import retry_forever
@@ -35,7 +35,7 @@ class OutboxRelay:
     def __init__(
         self,
         database: Database,
-        broker: BrokerPublisher,
+        broker: RedisStreamsBroker,
         source: str,
         topics: Sequence[Topic],
         clock: Clock,
