@@ -102,7 +102,6 @@ class RedisStreamsBroker:
 
     def __init__(self, redis: Redis, namespace: str) -> None:
         self._redis = redis
-        self._namespace = namespace
         self._stream_prefix = STREAM_PREFIX.format(namespace)
         self._metadata_prefix = METADATA_PREFIX.format(namespace)
         self._group_prefix = GROUP_PREFIX.format(namespace)
@@ -376,24 +375,17 @@ def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
 def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[DeliveredEvent]:
     """Convert a Redis XREAD response to the list of events that a consumer receives.
 
-    redis-py returns a list of pairs with RESP2 and a mapping with RESP3.
+    redis-py returns a list of pairs with RESP2. With RESP3 it returns a mapping, and wraps each stream's entries in a
+    further list.
     """
-    streams = response.items() if isinstance(response, dict) else response or ()
-    named_streams = ((_decode(stream).removeprefix(prefix), entries) for stream, entries in streams)
+    streams = [(key, entries) for key, (entries,) in response.items()] if isinstance(response, dict) else response
+    named_streams = ((_decode(key).removeprefix(prefix), entries) for key, entries in streams)
     return [
         _parse_delivery(stream, _entry_number(entry_id), fields, now_ms)
         for stream, entries in named_streams
-        for entry_id, fields in _flatten_entries(entries)
+        for entry_id, fields in entries
         if fields
     ]
-
-
-def _flatten_entries(entries: Any) -> Any:
-    return (
-        entries[0]
-        if entries and isinstance(entries[0], list) and entries[0] and isinstance(entries[0][0], list | tuple)
-        else entries
-    )
 
 
 def _decode_attribute(stream: str, number: int, name: bytes, fields: Mapping[bytes, bytes]) -> str:
