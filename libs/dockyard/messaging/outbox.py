@@ -11,7 +11,6 @@ from sqlalchemy import text
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays, timestamp_arrays
-from dockyard.db.connection import Connection
 from dockyard.messaging.event_envelopes import OutgoingEvent, check_key
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
@@ -20,7 +19,15 @@ from dockyard.payloads import check_size
 
 
 class Publisher:
-    """The writer of a service's events to its outbox, behind `Transaction.publish`. It then wakes the relay."""
+    """The writer of a service's events to its outbox, behind `Transaction.publish`. It then wakes the relay.
+
+    Events with the same subject (ordering key) are published in commit order, provided that each transaction locks a
+    row of that subject (such as its event stream, business record or idempotency record) before it adds events. The
+    lock makes the outbox sequence agree with the commit order. A rejection that reads no row needs no lock, because it
+    does not depend on other transactions.
+
+    A transaction may otherwise start early, stay open for a long time, or be prepared. It delays only its own events.
+    """
 
     def __init__(self, context: FrameworkContext) -> None:
         self._context = context
@@ -72,30 +79,6 @@ class Publisher:
             self._relay.wake()
 
 
-async def _insert_events(unit: UnitOfWork, events: list[OutgoingEvent]) -> None:
-    await Outbox(unit.connection).add(events)
-
-
-class Outbox:
-    """The transactional outbox writer, which inserts events in the caller's database transaction.
-
-    Events with the same subject (ordering key) are published in commit order, provided that each transaction locks a
-    row of that subject (such as its event stream, business record or idempotency record) before it adds events. The
-    lock makes the outbox sequence agree with the commit order. A rejection that reads no row needs no lock, because it
-    does not depend on other transactions.
-
-    A transaction may otherwise start early, stay open for a long time, or be prepared. It delays only its own events.
-    """
-
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
-
-    async def add(self, events: Sequence[OutgoingEvent]) -> None:
-        """Insert events into the outbox table, to be published in the given order after the commit."""
-        if events:
-            await self._connection.execute(INSERT_EVENTS, to_insert_params(events))
-
-
 # Inserts the events in the given order, which is the order in which they are published.
 INSERT_EVENTS = text(
     """
@@ -110,6 +93,10 @@ INSERT_EVENTS = text(
     *timestamp_arrays("times"),
     *bytea_arrays("data"),
 )
+
+
+async def _insert_events(unit: UnitOfWork, events: list[OutgoingEvent]) -> None:
+    await unit.connection.execute(INSERT_EVENTS, to_insert_params(events))
 
 
 def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[object]]:

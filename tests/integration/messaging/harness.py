@@ -17,7 +17,7 @@ from dockyard.context.safeguards import ALL_SAFEGUARDS
 from dockyard.db.connection import Connection
 from dockyard.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
-from dockyard.messaging.outbox import Outbox
+from dockyard.messaging.outbox import INSERT_EVENTS, to_insert_params
 from dockyard.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
 from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
 from dockyard.messaging.topics import Topic, stream_for
@@ -97,7 +97,7 @@ class MessagingHarness:
     async def send(self, *events: tuple[str, str]) -> None:
         """Add test events, each an (event id, ordering key) pair, to the outbox in one transaction."""
         async with self.database.transaction() as connection:
-            await Outbox(connection).add([make_event(id_, subject) for id_, subject in events])
+            await connection.execute(INSERT_EVENTS, to_insert_params([make_event(*event) for event in events]))
 
     async def publish(self) -> None:
         """Publish the outbox to Redis until the relay is idle, after it has checked Redis for lost events."""

@@ -19,7 +19,7 @@ from dockyard.db import replication
 from dockyard.db.database import Database
 from dockyard.db.schema import migrate
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.messaging.outbox import Outbox
+from dockyard.messaging.outbox import INSERT_EVENTS, to_insert_params
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
 from dockyard.network.redis_client import open_redis
@@ -124,7 +124,7 @@ async def test_an_event_that_a_restart_made_visible_is_not_published_until_it_is
         relay = OutboxRelay(database, RedisStreamsBroker(redis, NAMESPACE), "trips", [TOPIC], SystemClock())
         await relay.step()
         async with database.transaction() as connection:
-            await Outbox(connection).add([make_event("e1", "trip_1")])
+            await connection.execute(INSERT_EVENTS, to_insert_params([make_event("e1", "trip_1")]))
         # The relay commits the event's number, which the standby then lacks.
         async with unconfirmed(server, database, lambda _: relay.step()) as task:
             server.restart()
