@@ -7,6 +7,7 @@ from typing import Any
 from sqlalchemy import text
 
 from dockyard import Service, Topic
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from dockyard.messaging.outbox import to_insert_params
 from dockyard.messaging.subscriptions import EventDispatcher
@@ -24,7 +25,7 @@ async def delivering(
     publisher: str = "",
 ) -> AsyncIterator[None]:
     """Handle `(key, event)` pairs as one batch, and commit when the block ends. A handler's error is raised."""
-    dispatcher = EventDispatcher(service.registry.context, topic, service.registry.messaging.subscriptions[topic])
+    dispatcher = EventDispatcher(topic, service.registry.messaging.subscriptions[topic])
     deliveries = []
     for number, (key, event) in enumerate(events, 1):
         codec = topic.codec(type(event))
@@ -33,9 +34,10 @@ async def delivering(
             DeliveredEvent("evt", topic.name, codec.name, source, key, "", traceparent, data, "", number, age_seconds)
         )
     async with service.context.database.transaction() as connection:
-        after_commit = await dispatcher.apply(connection, deliveries)
+        unit = UnitOfWork(service.registry.context, connection)
+        await dispatcher.apply(unit, deliveries)
         yield
-    after_commit()
+    unit.notify_committed()
 
 
 async def deliver(service: Service[Any], topic: Topic, *events: KeyedEvent, **options: Any) -> None:

@@ -30,7 +30,7 @@ from dockyard.jobs.suspects import UNGUARDED, Suspects
 from dockyard.kafka.records import ANY_TYPE, PROBLEM, KafkaMessage, KafkaRecord, to_delivery, to_message
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
-from dockyard.messaging.retry_queue import AfterCommit, RetryQueue
+from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import Codec, describe_exception
 from dockyard.telemetry import metrics, names
@@ -132,14 +132,16 @@ class Importer:
                 async with guard(f"record {offset} of {stream}"), self._moving(stream, delivery.number) as connection:
                     if await self._retry_queue.find_blocked_subjects(connection, [delivery.subject]):
                         raise UnavailableError("blocked by an earlier deferred message with the same key")
-                    after_commit = await self._apply(connection, [delivery])
+                    unit = UnitOfWork(self._context, connection)
+                    await self._apply(unit, [delivery])
         except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
             # If the offset has moved or the database is unavailable, this fails too.
             async with self._moving(stream, delivery.number) as connection:
                 is_final = isinstance(error, InterruptedTooOftenError)
                 await self._retry_queue.add(connection, [delivery], describe_exception(error), dead_lettered=is_final)
-            after_commit = self._retry_queue.wake
-        after_commit()
+            self._retry_queue.wake()
+        else:
+            unit.notify_committed()
 
     async def advance(self, partition: int, offset: int) -> None:
         """Move an offset past records that need no handler, such as aborted ones and Kafka's transaction markers."""
@@ -176,7 +178,7 @@ class Importer:
         await self._retry_queue.add(connection, [placeholder], problem, dead_lettered=True)
         log.error("import from Kafka has missed records", extra={"group": self.group, "problem": problem})
 
-    async def _apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
+    async def _apply(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         (delivery,) = deliveries
         delivery.span.update_name(f"process {self.topic}")
         delivery.span.set_attribute(names.MESSAGING_SYSTEM, "kafka")
@@ -184,14 +186,12 @@ class Importer:
             raise InvalidRequestError(delivery.data.decode())
         if (handler := self._handlers.get(delivery.type)) is None:
             raise UnknownContractError(f"this release has no handler for the event type {delivery.type} of the topic")
-        unit = UnitOfWork(self._context, connection)
-        if not await self._is_duplicate(connection, delivery):
+        if not await self._is_duplicate(unit.connection, delivery):
             work = partial(_decode_and_handle, handler, unit, delivery)
             invocation = Invocation(name_of(handler.function), work, handler.timeout_seconds)
-            await run_handler(self._context.settings, connection, invocation)
+            await run_handler(self._context.settings, unit.connection, invocation)
         unit.is_closed = True
         unit.after_commit(metrics.EVENTS_CONSUMED.labels(self.group, self.topic).inc)
-        return unit.notify_committed
 
     async def _is_duplicate(self, connection: Connection, delivery: DeliveredEvent) -> bool:
         """Claim a CloudEvent as an idempotency key, because a producer that restarts may write it a second time."""

@@ -15,11 +15,12 @@ therefore applied by a job, which counts interrupted attempts.
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from dockyard.clock import Clock
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.db.errors import translate_errors
 from dockyard.jobs.table import append_jobs
@@ -27,7 +28,7 @@ from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.external_subscriber import ExternalSubscriber
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.retry_queue import AfterCommit, MessageHandler, RetryQueue, to_job
+from dockyard.messaging.retry_queue import MessageHandler, RetryQueue, to_job
 from dockyard.messaging.topics import Topic, subscribed_streams, topic_of
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import describe_exception
@@ -110,6 +111,7 @@ class Consumer:
         group = topic.consumer_group(subscriber)
         declare_failpoints(*consumer_failpoints(group))
         self.task_name = f"Consumer {group}"
+        self._context = context
         self._database = context.database
         self._broker = broker
         self._group = group
@@ -221,8 +223,8 @@ class Consumer:
         return ()
 
     @asynccontextmanager
-    async def _consuming(self, batch: _Batch) -> AsyncIterator[Connection]:
-        """Open a transaction that marks messages as consumed, and finally queues those for external subscribers.
+    async def _consuming(self, batch: _Batch) -> AsyncIterator[UnitOfWork]:
+        """Open a unit of work that marks messages as consumed, and finally queues those for external subscribers.
 
         Raises:
             AlreadyConsumedError: If the offsets must be loaded again.
@@ -231,85 +233,69 @@ class Consumer:
             if self._database.server_id != self._server_id:
                 raise AlreadyConsumedError
             await self._inbox_factory(connection, self._group).claim(batch.claimed, self._stored_offsets)
-            yield connection
+            unit = UnitOfWork(self._context, connection)
+            yield unit
             for subscriber, deliveries in batch.copies.items():
                 await append_jobs(connection, subscriber.group, list(map(to_job, deliveries)))
+                unit.after_commit(self._retry_queue.wake)
             failpoint(f"consumer.before-commit:{self._group}")
         failpoint(f"consumer.after-commit:{self._group}")
+        unit.notify_committed()
 
     async def _process(self, batch: _Batch) -> bool:
         """Run the handler on received messages or queue them for retry; return False if another replica was first."""
         streams = {delivery.stream for delivery in batch.handled}
         try:
             if streams & self._interrupted:
-                await self._defer(batch, "", interruptions=1)
+                async with self._consuming(batch) as unit:
+                    await self._defer(unit, batch.handled, "", interruptions=1)
                 self._interrupted -= streams
                 return True
             with process_spans(self._group, batch.handled) as traced:
-                batch = replace(batch, handled=list(traced))
                 try:
-                    await self._apply_batch(batch)
+                    async with self._consuming(batch) as unit:
+                        if traced:
+                            await self._apply_or_defer(unit, traced)
                 except AlreadyConsumedError:
                     raise
                 except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
+                    failure = self._report_failure(traced, error)
                     # If the database is unavailable this fails too, and the same messages are read again.
-                    await self._defer(batch, self._report_failure(traced, error))
+                    async with self._consuming(batch) as unit:
+                        await self._defer(unit, traced, failure)
         except AlreadyConsumedError:
             return False
-        if batch.copies:
-            self._retry_queue.wake()
         return True
 
-    async def _apply_batch(self, batch: _Batch) -> None:
-        """Mark received messages as consumed, and handle them or queue them for retry, in one database transaction.
-
-        Raises:
-            AlreadyConsumedError: If another replica has claimed any of them first.
-        """
-        async with self._consuming(batch) as connection:
-            after_commit = await self._apply_or_defer(connection, batch.handled) if batch.handled else None
-        if after_commit is not None:
-            after_commit()
-
-    async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
+    async def _apply_or_defer(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         """Run the message handler. If it fails for several messages, move them to the retry queue in this transaction.
 
         That keeps the claim, so a replica that waits for it does not repeat the failing batch. A single message saves
         the savepoint: its error rolls the transaction back.
         """
         if len(deliveries) == 1:
-            return await self._apply_claimed(connection, deliveries)
+            await self._apply_claimed(unit, deliveries)
+            return
         try:
             with translate_errors(self._database.name):
-                async with connection.savepoint():
-                    return await self._apply_claimed(connection, deliveries)
+                async with unit.savepoint():
+                    await self._apply_claimed(unit, deliveries)
         except Exception as error:
-            if connection.is_closed:
+            if unit.connection.is_closed:
                 raise
-            await self._retry_queue.add(connection, deliveries, self._report_failure(deliveries, error))
-            return self._retry_queue.wake
+            await self._defer(unit, deliveries, self._report_failure(deliveries, error))
 
-    async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
-        """Run the handler on messages just marked as consumed, and return the callback to run after the commit.
+    async def _apply_claimed(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
+        """Run the handler on messages just marked as consumed.
 
         A message is queued for retry instead if an earlier one with the same subject (ordering key) is still queued.
         """
         subjects = {delivery.subject for delivery in deliveries}
-        blocked_subjects = await self._retry_queue.find_blocked_subjects(connection, subjects)
-        deferred = [delivery for delivery in deliveries if delivery.subject in blocked_subjects]
-        ready = [delivery for delivery in deliveries if delivery.subject not in blocked_subjects]
-        on_applied = await self._run_handler(connection, ready) if ready else None
-        await self._retry_queue.add(
-            connection, deferred, "blocked by an earlier deferred message with the same subject"
-        )
-
-        def after_commit() -> None:
-            if deferred:
-                self._retry_queue.wake()
-            if on_applied is not None:
-                on_applied()
-
-        return after_commit
+        blocked_subjects = await self._retry_queue.find_blocked_subjects(unit.connection, subjects)
+        if ready := [delivery for delivery in deliveries if delivery.subject not in blocked_subjects]:
+            await self._run_handler(unit, ready)
+        if blocked := [delivery for delivery in deliveries if delivery.subject in blocked_subjects]:
+            await self._defer(unit, blocked, "blocked by an earlier deferred message with the same subject")
 
     def _report_failure(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> str:
         """Log a failed batch, and return the error to store with each of its events."""
@@ -321,23 +307,15 @@ class Consumer:
         # The text may quote any of the events, and an erasure finds it only beside that event.
         return describe_exception(error) if len(deliveries) == 1 else f"{type(error).__name__} in a batch"
 
-    async def _defer(self, batch: _Batch, error: str, interruptions: int = 0) -> None:
-        """Mark failed messages as consumed and add them to the retry queue, in a new database transaction.
+    async def _defer(
+        self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent], error: str, interruptions: int = 0
+    ) -> None:
+        await self._retry_queue.add(unit.connection, deliveries, error, interruptions=interruptions)
+        unit.after_commit(self._retry_queue.wake)
 
-        Raises:
-            AlreadyConsumedError: If another replica has claimed any of them first.
-        """
-        async with self._consuming(batch) as connection:
-            await self._retry_queue.add(connection, batch.handled, error, interruptions=interruptions)
-        self._retry_queue.wake()
-
-    async def _run_handler(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
-        return partial(self._on_committed, deliveries, await self._apply(connection, deliveries))
-
-    def _on_committed(self, deliveries: Sequence[DeliveredEvent], after_commit: AfterCommit | None) -> None:
-        self._consumed.inc(len(deliveries))
-        if after_commit is not None:
-            after_commit()
+    async def _run_handler(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
+        await self._apply(unit, deliveries)
+        unit.after_commit(partial(self._consumed.inc, len(deliveries)))
 
     async def _commit_offsets(self, offsets: dict[str, int], missing: Mapping[str, int | None]) -> bool:
         """Save the consumer group's offsets in the database, then commit them to the broker.

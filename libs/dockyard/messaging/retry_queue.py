@@ -22,9 +22,8 @@ RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=0.1, delay_seconds_max=5.0
 GROUP_SIZE_MAX = 100
 _ATTRIBUTES = ("id", "type", "source", "time", "stream", "number")
 
-AfterCommit = Callable[[], None]
-# Applies the deliveries on the connection, and optionally returns a callback to run after the commit.
-MessageHandler = Callable[[Connection, Sequence[DeliveredEvent]], Awaitable[AfterCommit | None]]
+# Applies the deliveries in a unit of work, and writes what it has buffered. The caller commits.
+MessageHandler = Callable[[UnitOfWork, Sequence[DeliveredEvent]], Awaitable[None]]
 
 
 class RetryQueue:
@@ -75,8 +74,10 @@ class RetryQueue:
     async def _redeliver(self, unit: UnitOfWork, messages: Sequence[tuple[Job, DeliveredEvent]]) -> list[None]:
         jobs = [job for job, _ in messages]
         await begin_jobs(unit.connection, jobs)
-        if after_commit := await self._apply(unit.connection, [delivery for _, delivery in messages]):
-            unit.after_commit(after_commit)
+        # The handler closes its unit, so it does not get the executor's.
+        handler_unit = UnitOfWork(unit.context, unit.connection)
+        await self._apply(handler_unit, [delivery for _, delivery in messages])
+        unit.after_commit(handler_unit.notify_committed)
         if not await finish_jobs(unit.connection, jobs):
             raise JobSupersededError
         return [None] * len(jobs)

@@ -83,7 +83,7 @@ class ServiceMessaging:
         if broker is None:
             return
         for topic, subscriptions in self.subscriptions.items():
-            dispatcher = EventDispatcher(context, topic, subscriptions)
+            dispatcher = EventDispatcher(topic, subscriptions)
             external = [
                 ExternalSubscriber(context, item) for item in self.external.values() if item.selector.topic is topic
             ]

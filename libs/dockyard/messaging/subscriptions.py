@@ -6,14 +6,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.connection import Connection
 from dockyard.errors import UnknownContractError, check_timeout
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.retry_queue import AfterCommit
 from dockyard.messaging.topics import Topic
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import restore_context, use_context
@@ -158,8 +155,7 @@ async def _run(unit: UnitOfWork, invocation: Invocation[None]) -> None:
 class EventDispatcher:
     """The message handler of one consumer group, which runs the subscriptions to a topic in one unit of work."""
 
-    def __init__(self, context: FrameworkContext, topic: Topic, subscriptions: Sequence[Subscription]) -> None:
-        self._context = context
+    def __init__(self, topic: Topic, subscriptions: Sequence[Subscription]) -> None:
         self._subscriptions = subscriptions
         self._known_types = KnownTypes(topic)
 
@@ -169,17 +165,15 @@ class EventDispatcher:
             return True
         return any(subscription.accepts(delivery) for subscription in self._subscriptions)
 
-    async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
+    async def apply(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         """Run the subscriptions in the consumer's transaction, in the order of their declaration for each event."""
         for delivery in deliveries:
             self._known_types.require(delivery)
-        unit = UnitOfWork(self._context, connection)
         for batch in split_by_key(deliveries):
             for subscription in self._subscriptions:
                 await subscription.handle(unit, batch)
             await _run(unit, Invocation("the writes of a subscriber", unit.flush))
         unit.is_closed = True
-        return unit.notify_committed
 
 
 def split_by_key(deliveries: Sequence[DeliveredEvent]) -> list[list[DeliveredEvent]]:

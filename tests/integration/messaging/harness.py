@@ -14,6 +14,7 @@ from dockyard import ServiceSettings
 from dockyard.clock import Clock, SystemClock
 from dockyard.context.framework_context import FrameworkContext, open_context
 from dockyard.context.safeguards import ALL_SAFEGUARDS
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
@@ -84,13 +85,13 @@ class MessagingHarness:
         return OutboxRelay(self.database, broker or self.broker, "trips", [TOPIC], clock or self.clock)
 
     def new_consumer(self, group: str, clock: Clock | None = None) -> Consumer:
-        async def apply(connection: Connection, deliveries: Sequence[DeliveredEvent]) -> None:
+        async def apply(unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
             for delivery in deliveries:
-                await self.before_apply(connection, delivery)
+                await self.before_apply(unit.connection, delivery)
                 if delivery.id in self.poison:
                     raise ValueError(f"cannot process {delivery.id}")
                 values = {"consumer_group": group, "event_id": delivery.id, "subject": delivery.subject}
-                await connection.execute(INSERT_EFFECT, values)
+                await unit.connection.execute(INSERT_EFFECT, values)
 
         return Consumer(self.context, self.broker, TOPIC, group.removesuffix("-trips"), apply, clock or self.clock)
 
