@@ -21,7 +21,6 @@ from functools import partial
 from dockyard.clock import Clock
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.connection import Connection
 from dockyard.db.errors import translate_errors
 from dockyard.jobs.table import append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
@@ -55,22 +54,17 @@ CONFLICT_BACKOFF_SECONDS = 1.0
 log = get_logger(__name__)
 
 
-def consumer_failpoints(group: str) -> tuple[str, ...]:
-    """Return the names of the test crash points just before and after a consumer group's database commit."""
-    return (f"consumer.before-commit:{group}", f"consumer.after-commit:{group}")
-
-
 @dataclass(slots=True)
 class _Batch:
     """The events of one transaction.
 
     Attributes:
-        claimed: All of them, in order. The offsets advance past them.
+        offsets: The last number in each of their streams.
         handled: Those for the handler.
         copies: Those for the queue of each external subscriber.
     """
 
-    claimed: list[DeliveredEvent] = field(default_factory=list)
+    offsets: dict[str, int] = field(default_factory=dict)
     handled: list[DeliveredEvent] = field(default_factory=list)
     copies: dict[ExternalSubscriber, list[DeliveredEvent]] = field(default_factory=dict)
 
@@ -90,7 +84,6 @@ class Consumer:
         clock: The clock for intervals and backoff.
         accepts: A filter. Events for which it returns False are skipped.
         is_grouped: If true, the events of one read share a transaction. Otherwise each has its own.
-        inbox_factory: Creates the group's inbox on a connection.
         external: The external subscribers. Their events are queued with the offsets, even if the handler fails.
     """
 
@@ -105,11 +98,10 @@ class Consumer:
         *,
         accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
         is_grouped: bool = True,
-        inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
         external: Sequence[ExternalSubscriber] = (),
     ) -> None:
         group = topic.consumer_group(subscriber)
-        declare_failpoints(*consumer_failpoints(group))
+        declare_failpoints(f"consumer.before-commit:{group}", f"consumer.after-commit:{group}")
         self.task_name = f"Consumer {group}"
         self._context = context
         self._database = context.database
@@ -120,7 +112,7 @@ class Consumer:
         self._apply = apply
         self._clock = clock
         self._accepts = accepts
-        self._inbox_factory = inbox_factory
+        self._inbox = partial(context.safeguards.get(Inbox), group=group)
         self._external = external
         self._retry_queue = RetryQueue(context, group, self._run_handler, is_grouped=is_grouped)
         self._is_grouped = is_grouped
@@ -168,7 +160,7 @@ class Consumer:
         for batch in self._form_batches(ready):
             if not await self._process(batch):
                 return len(ready)
-            self._stored_offsets |= {delivery.stream: delivery.number for delivery in batch.claimed}
+            self._stored_offsets |= batch.offsets
         offsets |= {delivery.stream: delivery.number for delivery in ready}
         if gaps or self._clock.monotonic() >= self._next_commit_at:
             idle_streams = offsets.keys() - self._unverified - {delivery.stream for delivery in deliveries}
@@ -186,16 +178,16 @@ class Consumer:
             for subscriber in receivers:
                 batch.copies.setdefault(subscriber, []).append(delivery)
             if (is_handled := self._accepts(delivery)) or receivers:
-                batch.claimed.append(delivery)
+                batch.offsets[delivery.stream] = delivery.number
             if is_handled:
                 batch.handled.append(delivery)
                 if not self._is_grouped:
                     batches.append(_Batch())
-        return [batch for batch in batches if batch.claimed]
+        return [batch for batch in batches if batch.offsets]
 
     async def _load_offsets(self) -> dict[str, int]:
         async with self._database.read() as connection:
-            offsets = await self._inbox_factory(connection, self._group).load_offsets(self._streams)
+            offsets = await self._inbox(connection).load_offsets(self._streams)
         server_id = self._database.server_id
         has_gone_back = any(offsets[stream] < number for stream, number in self._stored_offsets.items())
         if has_gone_back or server_id != self._server_id:
@@ -230,9 +222,9 @@ class Consumer:
             AlreadyConsumedError: If the offsets must be loaded again.
         """
         async with self._database.transaction() as connection:
-            if self._database.server_id != self._server_id:
+            is_same_server = self._database.server_id == self._server_id
+            if not (is_same_server and await self._inbox(connection).advance(batch.offsets, self._stored_offsets)):
                 raise AlreadyConsumedError
-            await self._inbox_factory(connection, self._group).claim(batch.claimed, self._stored_offsets)
             unit = UnitOfWork(self._context, connection)
             yield unit
             for subscriber, deliveries in batch.copies.items():
@@ -333,7 +325,7 @@ class Consumer:
         now = self._clock.monotonic()
         if now >= self._next_resync_at:
             async with self._database.read() as connection:
-                if not await self._inbox_factory(connection, self._group).has_offsets(self._stored_offsets):
+                if not await self._inbox(connection).has_offsets(self._stored_offsets):
                     return False
             self._broker_offsets, self._next_resync_at = {}, now + OFFSET_RESYNC_INTERVAL_SECONDS
         changed = {
@@ -343,8 +335,7 @@ class Consumer:
         }
         if unsaved := {stream: number for stream, number in offsets.items() if number > self._stored_offsets[stream]}:
             async with self._database.read() as connection:  # These events had no handler, so one statement is enough.
-                inbox = self._inbox_factory(connection, self._group)
-                if not await inbox.advance(unsaved, self._stored_offsets):
+                if not await self._inbox(connection).advance(unsaved, self._stored_offsets):
                     return False
             self._stored_offsets |= unsaved
         trimmed = await self._broker.commit_offsets(self._group, changed)
@@ -372,7 +363,7 @@ class Consumer:
         is_shifted = after <= shift.upto and after + shift.by >= upto
         upto = after + shift.by if is_shifted else upto
         async with self._database.transaction() as connection:
-            if not await self._inbox_factory(connection, self._group).advance({stream: upto}, {stream: after}):
+            if not await self._inbox(connection).advance({stream: upto}, {stream: after}):
                 return None
             if after == 0 or is_shifted:
                 return upto

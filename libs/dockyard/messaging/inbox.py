@@ -10,7 +10,6 @@ from sqlalchemy import Text, bindparam, text
 
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.connection import Connection
-from dockyard.messaging.event_envelopes import DeliveredEvent
 
 # How long a batch waits for a row lock before it is deferred. The whole group is blocked during this wait.
 LOCK_TIMEOUT_MS = 1000
@@ -83,20 +82,11 @@ class Inbox:
         """Return whether the consumer group's offsets in the database equal `expected` for each stream listed there."""
         return await self._select_offsets(list(expected)) == expected
 
-    async def claim(self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int]) -> None:
-        """Mark messages as consumed by advancing the consumer group's offsets past them, and lock the offset rows.
-
-        Also sets the lock timeout for the rest of the transaction.
-
-        Raises:
-            AlreadyConsumedError: If a stored offset differs from `expected`. The caller must roll back.
-        """
-        offsets = {delivery.stream: delivery.number for delivery in deliveries}
-        if not await self.advance(offsets, expected):
-            raise AlreadyConsumedError
-
     async def advance(self, offsets: Mapping[str, int], expected: Mapping[str, int]) -> bool:
-        """Move each stream's offset to `offsets` if it equals `expected`, and return whether all of them did."""
+        """Move each stream's offset to `offsets` if it equals `expected`, and return whether all of them did.
+
+        Also locks the offset rows, and sets the lock timeout for the rest of the transaction.
+        """
         params = {
             "consumer_group": self._group,
             "streams": list(offsets),

@@ -6,7 +6,6 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription
-from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
@@ -96,7 +95,6 @@ class ServiceMessaging:
                 context.clock,
                 accepts=dispatcher.accepts,
                 is_grouped=_is_grouped(topic, subscriptions),
-                inbox_factory=context.safeguards.get(Inbox),
                 external=external,
             )
             context.add_task(consumer.run)

@@ -182,7 +182,8 @@ async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: Mes
     async def lose_the_race(connection: Connection, delivery: DeliveredEvent) -> None:
         harness.before_apply = no_op
         async with harness.database.transaction() as other:
-            await Inbox(other, HOTELS_GROUP).claim([delivery], {delivery.stream: delivery.number - 1})
+            stream, number = delivery.stream, delivery.number
+            assert await Inbox(other, HOTELS_GROUP).advance({stream: number}, {stream: number - 1})
             await other.execute(
                 INSERT_EFFECT, {"consumer_group": HOTELS_GROUP, "event_id": delivery.id, "subject": delivery.subject}
             )
