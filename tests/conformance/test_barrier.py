@@ -69,7 +69,7 @@ class AutocommitPostgresBarrier:
 @pytest_asyncio.fixture
 async def postgres(make_database: DatabaseFactory) -> AsyncIterator[AutocommitPostgresBarrier]:
     url = await make_database("barrier", seed_sql=("SELECT 1",))
-    database = Database.open(url, 4, "test")
+    database = Database(url, 4, "test")
     yield AutocommitPostgresBarrier(database)
     await database.close()
 

@@ -42,7 +42,7 @@ async def store(request: pytest.FixtureRequest, make_database: MakeDatabase) -> 
         yield opened
         await opened.close()
         return
-    database = Database.open(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
+    database = Database(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
     yield PostgresLeaseStore(database, TTL_SECONDS)
     await database.close()
 
@@ -122,7 +122,7 @@ async def test_unreachable_etcd_raises_unavailable() -> None:
 
 
 async def test_dead_member_is_dropped_after_the_database_clock_is_set_back(make_database: MakeDatabase) -> None:
-    database = Database.open(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
+    database = Database(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
     store = PostgresLeaseStore(database, TTL_SECONDS)
     _, alive = await store.acquire("dead"), await store.acquire("alive")
     # Moving every expiry into the future has the same effect as setting the clock back.

@@ -158,7 +158,7 @@ def _postgres_backend(database: Database) -> SagaLogUnderTest:
 
 @asynccontextmanager
 async def _postgres(make_database: MakeDatabase) -> AsyncIterator[Database]:
-    database = Database.open(await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test", cache_plans=True)
+    database = Database(await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test", cache_plans=True)
     yield database
     await database.close()
 

@@ -89,7 +89,7 @@ async def test_an_aggregate_scans_no_table(make_database: DatabaseFactory) -> No
 
 async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> None:
     url, now = await make_database("saga-log", seed_sql=("SELECT 1",)), datetime(2026, 3, 1, tzinfo=UTC)
-    database = Database.open(url, 1, "test", cache_plans=True)
+    database = Database(url, 1, "test", cache_plans=True)
     log = PostgresSagaLog(database)
 
     async def start_and_end(saga_id: str) -> None:

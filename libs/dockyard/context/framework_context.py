@@ -60,7 +60,7 @@ class FrameworkContext(ServiceContext):
             settings.database_idle_transaction_timeout_seconds,
             settings.breakpoint_seconds,
         )
-        open_pool, application = partial(Database.open, settings.database_url, timeouts=timeouts), f"dockyard-{name}"
+        open_pool, application = partial(Database, settings.database_url, timeouts=timeouts), f"dockyard-{name}"
         database = open_pool(settings.database_pool_size, application)
         short_lock = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
         self.short_lock_database = open_pool(SHORT_LOCK_POOL_SIZE, application, timeouts=short_lock, pool="short_lock")

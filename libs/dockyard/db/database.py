@@ -4,7 +4,7 @@ See docs/postgresql.md.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -95,11 +95,20 @@ DEFAULT_TIMEOUTS = DatabaseTimeouts()
 
 
 class Database:
-    """A bounded pool of connections to one writable PostgreSQL server.
+    """A bounded pool of connections to one writable PostgreSQL server. It connects on first use.
 
     When one connection breaks or finds the server read-only, every pooled connection is replaced, so the pool follows
     a failover. With synchronous replication, a new connection is used only after a standby has every earlier commit.
     A connection that is taken inside a handler's transaction is read-only, because its writes would commit separately.
+
+    Args:
+        url: A libpq URL.
+        pool_size: Maximum number of connections.
+        application_name: Shown in `pg_stat_activity`.
+        timeouts: The timeouts of the connections.
+        pool: The pool's label in metrics.
+        rebuild_schema: The schema with the tables of a projection's rebuild. It comes first in the search path.
+        cache_plans: Apply `INDEX_PLAN_SETTINGS`. Only for a pool that runs no application code.
 
     Attributes:
         name: The database's name.
@@ -112,14 +121,17 @@ class Database:
         url: str,
         pool_size: int,
         application_name: str,
-        settings: Mapping[str, str],
-        timeouts: DatabaseTimeouts,
+        *,
+        timeouts: DatabaseTimeouts = DEFAULT_TIMEOUTS,
+        pool: str = "ordinary",
         rebuild_schema: str = "",
+        cache_plans: bool = False,
     ) -> None:
         self.name = postgres.database_name(url)
         self.server_id = ""
         self._url = url
         self._application_name = application_name
+        settings = SESSION_SETTINGS | timeouts.to_settings() | (INDEX_PLAN_SETTINGS if cache_plans else {})
         assignments = (f"set_config('{name}', {quote_literal(value)}, false)" for name, value in settings.items())
         self._settings_sql = f"SELECT {', '.join(assignments)}; {ENSURE_SYNCHRONOUS_COMMIT}"
         if rebuild_schema:
@@ -140,35 +152,8 @@ class Database:
         event.listen(self.engine.sync_engine, "checkout", self._on_checkout)
         event.listen(self.engine.sync_engine, "checkin", self._on_checkin)
         event.listen(self.engine.sync_engine, "handle_error", self._on_error)
-
-    @classmethod
-    def open(
-        cls,
-        url: str,
-        pool_size: int,
-        application_name: str,
-        *,
-        timeouts: DatabaseTimeouts = DEFAULT_TIMEOUTS,
-        pool: str = "ordinary",
-        rebuild_schema: str = "",
-        cache_plans: bool = False,
-    ) -> "Database":
-        """Create a database connection pool that connects on first use.
-
-        Args:
-            url: A libpq URL.
-            pool_size: Maximum number of connections.
-            application_name: Shown in `pg_stat_activity`.
-            timeouts: The timeouts of the connections.
-            pool: The pool's label in metrics.
-            rebuild_schema: The schema with the tables of a projection's rebuild. It comes first in the search path.
-            cache_plans: Apply `INDEX_PLAN_SETTINGS`. Only for a pool that runs no application code.
-        """
-        settings = SESSION_SETTINGS | timeouts.to_settings() | (INDEX_PLAN_SETTINGS if cache_plans else {})
-        database = cls(url, pool_size, application_name, settings, timeouts, rebuild_schema)
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
-        metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
-        return database
+        metrics.DATABASE_CONNECTIONS.labels(pool).set_function(self._connections_in_use)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Connection]:

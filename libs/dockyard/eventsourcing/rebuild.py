@@ -330,7 +330,7 @@ class ProjectionRebuilder:
 
     @asynccontextmanager
     async def _open_database(self) -> AsyncIterator[Database]:
-        database = Database.open(self._url, 1, "dockyard-rebuild", pool="rebuild", rebuild_schema=self._schema)
+        database = Database(self._url, 1, "dockyard-rebuild", pool="rebuild", rebuild_schema=self._schema)
         try:
             yield database
         finally:

@@ -15,7 +15,7 @@ async def url(make_database: DatabaseFactory) -> str:
 
 @pytest_asyncio.fixture
 async def database(url: str) -> AsyncIterator[Database]:
-    database = Database.open(url, 8, "test")
+    database = Database(url, 8, "test")
     yield database
     await database.close()
 

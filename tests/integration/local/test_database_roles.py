@@ -98,7 +98,7 @@ async def lamps(administrator: TempDatabaseManager, tmp_path: Path) -> AsyncIter
 
 async def read_warnings(url: str, caplog: pytest.LogCaptureFixture) -> list[str]:
     caplog.clear()
-    database = Database.open(url, 1, "test")
+    database = Database(url, 1, "test")
     await warn_about_excess_privileges(database)
     await database.close()
     return caplog.messages

@@ -57,7 +57,7 @@ async def test_backlog_is_reported_in_metrics(name: str, make_database: Database
     queries, statements, expected, unfinished = CASES[name]
     url = await make_database(f"backlog-{name}", migrations_of(name))
     await execute(url, *statements)
-    database = Database.open(url, 1, "test")
+    database = Database(url, 1, "test")
     await BacklogMonitor(database, queries, SystemClock()).poll()
     await database.close()
     health = parse_health(metrics.render().decode())

@@ -25,7 +25,7 @@ WRITE = text("CREATE TABLE IF NOT EXISTS lamps ()")
 
 @asynccontextmanager
 async def open_database(url: str, pool_size: int = 1) -> AsyncIterator[Database]:
-    database = Database.open(url, pool_size, "test")
+    database = Database(url, pool_size, "test")
     try:
         yield database
     finally:

@@ -43,7 +43,7 @@ TERMINATE_BACKEND_AT_COMMIT = (
 @pytest_asyncio.fixture
 async def database(make_database: DatabaseFactory) -> AsyncIterator[Database]:
     """Provide a database with a pool of one connection, so that a broken connection would affect the next use."""
-    database = Database.open(await make_database("lamps"), 1, "test")
+    database = Database(await make_database("lamps"), 1, "test")
     await execute_all(database, "CREATE TABLE lamps (lit integer)")
     yield database
     await database.close()
@@ -78,7 +78,7 @@ async def test_autocommit_write_is_in_doubt_only_after_it_was_sent(database: Dat
     with pytest.raises(InDoubtError):
         await database.execute_write(text(TERMINATE_BACKEND), {})
     with closed_port() as port:
-        unreachable = Database.open(f"postgresql://unused:unused@127.0.0.1:{port}/none", 1, "test")
+        unreachable = Database(f"postgresql://unused:unused@127.0.0.1:{port}/none", 1, "test")
         with pytest.raises(UnavailableError) as raised:
             await unreachable.execute_write(text("INSERT INTO lamps VALUES (1)"), {})
         assert not isinstance(raised.value, InDoubtError)
@@ -109,7 +109,7 @@ async def test_connection_with_a_query_in_flight_is_discarded(database: Database
 
 async def test_idle_lock_holder_times_out_before_the_waiter(make_database: DatabaseFactory) -> None:
     url = await make_database("lamps")
-    frozen, waiter = Database.open(url, 1, "frozen"), Database.open(url, 1, "waiter")
+    frozen, waiter = Database(url, 1, "frozen"), Database(url, 1, "waiter")
     await execute_all(frozen, "CREATE TABLE lamps (lit integer)", "INSERT INTO lamps VALUES (0)")
     update = "UPDATE lamps SET lit = lit + 1"
 
@@ -219,7 +219,7 @@ async def test_connection_cannot_be_used_after_its_block(database: Database) -> 
 
 async def test_a_full_pool_is_overloaded(make_database: DatabaseFactory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(databases, "POOL_TIMEOUT_SECONDS", 0.01)
-    database = Database.open(await make_database("lamps"), 1, "test")
+    database = Database(await make_database("lamps"), 1, "test")
     async with database.read():
         with pytest.raises(OverloadedError, match="busy"):
             await database.ping()
@@ -266,7 +266,7 @@ async def test_listener_detects_an_unresponsive_server(
     proxied_url = url._replace(
         netloc=f"{url.netloc.rpartition('@')[0]}@127.0.0.1:{network.get_port('lamp', 'database')}"
     )
-    database, notified = Database.open(proxied_url.geturl(), 2, "test"), asyncio.Event()
+    database, notified = Database(proxied_url.geturl(), 2, "test"), asyncio.Event()
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         async with asyncio.TaskGroup() as group:
             listening = group.create_task(listen(database, notified))

@@ -67,7 +67,7 @@ def tls_server_url(server_directory: Path, certificate: Path) -> Iterator[str]:
 async def test_verify_full_connects_over_tls(tls_server_url: str, certificate: Path) -> None:
     url = f"{tls_server_url}?sslmode=verify-full&sslrootcert={certificate}"
     await migrate(url, MIGRATIONS)
-    database = Database.open(url, 1, "test")
+    database = Database(url, 1, "test")
     await check_schema(database, MIGRATIONS)
     async with database.read() as connection:
         assert await connection.scalar(IS_ENCRYPTED)
@@ -77,7 +77,7 @@ async def test_verify_full_connects_over_tls(tls_server_url: str, certificate: P
 async def test_a_url_without_sslmode_prefers_tls(tls_server_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The other tests turn this default off, to connect faster."""
     monkeypatch.delenv("PGSSLMODE", raising=False)
-    database = Database.open(tls_server_url, 1, "test")
+    database = Database(tls_server_url, 1, "test")
     async with database.read() as connection:
         assert await connection.scalar(IS_ENCRYPTED)
     await database.close()
@@ -85,7 +85,7 @@ async def test_a_url_without_sslmode_prefers_tls(tls_server_url: str, monkeypatc
 
 async def test_untrusted_server_certificate_is_rejected(tls_server_url: str, tmp_path: Path) -> None:
     untrusted = write_self_signed_certificate(tmp_path / "untrusted.crt")
-    database = Database.open(f"{tls_server_url}?sslmode=verify-full&sslrootcert={untrusted}", 1, "test")
+    database = Database(f"{tls_server_url}?sslmode=verify-full&sslrootcert={untrusted}", 1, "test")
     with pytest.raises(UnavailableError) as raised:
         await database.ping()
     assert "certificate verify failed" in str(raised.value.__cause__)

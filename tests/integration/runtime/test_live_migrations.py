@@ -50,7 +50,7 @@ class Lamps:
         return await schema.migrate(self.url, self.directory)
 
     async def start(self) -> None:
-        database = Database.open(self.url, 1, "test")
+        database = Database(self.url, 1, "test")
         try:
             await schema.check_schema(database, self.directory)
         finally:

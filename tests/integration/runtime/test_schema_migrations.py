@@ -252,7 +252,7 @@ async def test_blocked_migration_times_out_and_names_the_blocker(
 
 
 async def _check(url: str, migrations: Path | None) -> None:
-    database = Database.open(url, 1, "test")
+    database = Database(url, 1, "test")
     try:
         await check_schema(database, migrations)
     finally:

@@ -36,7 +36,7 @@ class SampleOrmModel(OrmBase):
 
 @pytest_asyncio.fixture
 async def database(make_database: DatabaseFactory) -> AsyncIterator[Database]:
-    database = Database.open(await make_database("sessions"), 1, "test")
+    database = Database(await make_database("sessions"), 1, "test")
     async with database.engine.begin() as connection:
         await connection.run_sync(OrmBase.metadata.create_all)
     yield database
