@@ -3,6 +3,7 @@
 import asyncio
 import ssl
 from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
@@ -164,15 +165,12 @@ async def check_server(url: str) -> None:
 async def _has_own_session(url: str) -> bool:
     open_connection = partial(connect, url, target_session_attrs="read-write", statement_cache_size=0)
     backend = "SELECT pg_backend_pid()"
-    first = await open_connection()
-    try:
+    async with AsyncExitStack() as stack:
+        first = await open_connection()
+        stack.push_async_callback(first.close)
         second = await open_connection()
-        try:
-            before = await first.fetchval(backend)
-            # A pooler now lends that session to the second client, or gives the first client another one.
-            async with second.transaction():
-                return bool(await second.fetchval(backend) != before == await first.fetchval(backend))
-        finally:
-            await second.close()
-    finally:
-        await first.close()
+        stack.push_async_callback(second.close)
+        before = await first.fetchval(backend)
+        # A pooler now lends that session to the second client, or gives the first client another one.
+        async with second.transaction():
+            return bool(await second.fetchval(backend) != before == await first.fetchval(backend))

@@ -14,8 +14,8 @@ ADR 8.
 """
 
 import re
-from collections.abc import AsyncIterator, Collection, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Collection, Sequence
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any
@@ -182,7 +182,9 @@ class ProjectionRebuilder:
         """
         # COMMENT ON TABLE accepts no bind parameters. A hex digest is safe to interpolate, whatever the key is.
         attempt_id = sha256(key.encode()).hexdigest()
-        async with self._open_database() as database:
+        async with AsyncExitStack() as stack:
+            database = Database(self._url, 1, "dockyard-rebuild", pool="rebuild", rebuild_schema=self._schema)
+            stack.push_async_callback(database.close)
             await self._locate_tables(database)
             event.listen(database.engine.sync_engine, "before_cursor_execute", self._redirect, retval=True)
             try:
@@ -327,11 +329,3 @@ class ProjectionRebuilder:
         tables = [table.full_name for table in self._tables]
         values = {"step": step, "view": self._projection, "tables": tables, "run": attempt_id}
         await connection.execute(RUN_STEP, values | {"bookkeeping": BOOKKEEPING_TABLES})
-
-    @asynccontextmanager
-    async def _open_database(self) -> AsyncIterator[Database]:
-        database = Database(self._url, 1, "dockyard-rebuild", pool="rebuild", rebuild_schema=self._schema)
-        try:
-            yield database
-        finally:
-            await database.close()
