@@ -30,7 +30,7 @@ from sqlalchemy import Double, bindparam, event, text
 
 from dockyard.clock import Clock
 from dockyard.db.batch_sql import text_arrays
-from dockyard.db.connection import Connection
+from dockyard.db.connection import Connection, Row
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.projection_updater import LIVE_PREFIX, ProjectionHandler, ProjectionUpdater, with_prefix
@@ -58,6 +58,7 @@ log = get_logger(__name__)
 LOCATE_TABLES = text(
     """
     SELECT CAST(pg_class.oid AS bigint) AS oid, quote_ident(nspname) AS schema, quote_ident(relname) AS name,
+           quote_ident(nspname) || '.' || quote_ident(relname) AS full_name,
            coalesce(to_regclass(quote_ident(relname)) <> pg_class.oid, false) AS is_shadowing
       FROM unnest(:tables) WITH ORDINALITY AS wanted (name, place)
       JOIN pg_class ON pg_class.oid = CAST(wanted.name AS regclass) JOIN pg_namespace ON pg_namespace.oid = relnamespace
@@ -127,19 +128,6 @@ class RebuildProgress:
     quarantined_streams: int
 
 
-@dataclass(frozen=True, slots=True)
-class _LiveTable:
-    """A table that serves queries. Its schema and name are quoted where SQL requires that."""
-
-    oid: int
-    schema: str
-    name: str
-
-    @property
-    def full_name(self) -> str:
-        return f"{self.schema}.{self.name}"
-
-
 class _LiveTableUsedError(UnavailableError):
     """An error raised when a handler bypasses the copies. As an `UnavailableError`, it quarantines no stream."""
 
@@ -165,8 +153,8 @@ class ProjectionRebuilder:
         self._prefix = f"{self._schema}.dockyard_"
         self._stream_types = stream_types
         self._table_names = tables
-        # Looked up at the start of each request.
-        self._tables: list[_LiveTable] = []
+        # The rows of `LOCATE_TABLES`, which are read at the start of each request.
+        self._tables: list[Row] = []
         self._projection = projection
         self._apply = apply
         self._clock = clock
@@ -215,10 +203,9 @@ class ProjectionRebuilder:
     async def _locate_tables(self, database: Database) -> None:
         async with database.transaction() as connection:
             await connection.run("SET LOCAL search_path TO DEFAULT")
-            rows = await connection.execute(LOCATE_TABLES, {"tables": self._table_names})
-        self._tables = [_LiveTable(row.oid, row.schema, row.name) for row in rows]
-        names = [row.name for row in rows]
-        if ambiguous := [row.name for row in rows if row.is_shadowing or names.count(row.name) > 1]:
+            self._tables = await connection.execute(LOCATE_TABLES, {"tables": self._table_names})
+        names = [table.name for table in self._tables]
+        if ambiguous := [table.name for table in self._tables if table.is_shadowing or names.count(table.name) > 1]:
             raise ConflictError(
                 f"cannot rebuild {self._projection}, because two schemas have a table {ambiguous[0]}: rename one",
                 code="rebuild-not-allowed",
