@@ -11,7 +11,7 @@ from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
-from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS, RebuildProgress
+from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS
 from dockyard.http.app import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 from dockyard.request.metadata import callers_key
@@ -67,7 +67,12 @@ class ProjectionAdmin:
         @routes.get("", dependencies=READING_OPERATORS)
         async def list_projections() -> ProjectionListOut:
             """List the service's read models and how far each has caught up with the event store."""
-            return ProjectionListOut(projections=await self._list())
+            items = []
+            async with self._get_context().database.read() as connection:
+                for name in self._projections:
+                    position, newest, count = (await connection.execute(SELECT_LIVE_PROGRESS, {"view": name})).one()
+                    items.append(ProjectionOut(name=name, position=position, newest=newest, quarantined_streams=count))
+            return ProjectionListOut(projections=items)
 
         @routes.post("/{name}/rebuild", dependencies=OPERATORS)
         async def rebuild_projection(
@@ -87,22 +92,9 @@ class ProjectionAdmin:
             Each request works for a few seconds at most. Repeat it with the same `Idempotency-Key` until `is_done` is
             true. The old read model serves queries until then.
             """
-            return RebuildProgressOut.model_validate(await self._rebuild(name, key))
+            if name not in self._projections:
+                raise NotFoundError(f"projection {name[:64]} not found; the service has {', '.join(self._projections)}")
+            log.info("projection rebuild requested", extra={"projection": name, "operator": current_caller().subject})
+            return RebuildProgressOut.model_validate(await self._projections[name].rebuild(callers_key(key)))
 
         return routes
-
-    async def _list(self) -> list[ProjectionOut]:
-        projections = []
-        async with self._get_context().database.read() as connection:
-            for name in self._projections:
-                position, newest, count = (await connection.execute(SELECT_LIVE_PROGRESS, {"view": name})).one()
-                projections.append(
-                    ProjectionOut(name=name, position=position, newest=newest, quarantined_streams=count)
-                )
-        return projections
-
-    async def _rebuild(self, name: str, key: str) -> RebuildProgress:
-        if name not in self._projections:
-            raise NotFoundError(f"projection {name[:64]} not found; the service has {', '.join(self._projections)}")
-        log.info("projection rebuild requested", extra={"projection": name, "operator": current_caller().subject})
-        return await self._projections[name].rebuild(callers_key(key))

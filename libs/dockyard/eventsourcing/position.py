@@ -19,8 +19,6 @@ Only transactions that write events can hold back the watermark. Other long tran
 
 from sqlalchemy import text
 
-from dockyard.errors import InvalidRequestError
-
 # The position before the first event.
 START_POSITION = 0
 
@@ -32,10 +30,3 @@ SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 # Selects the watermark and the last allocated position. Read the events in a later statement, because this statement's
 # snapshot may be too old to include all events up to the watermark.
 SELECT_WATERMARK = text("SELECT settled, newest FROM dockyard.settled_events()")
-
-
-def invalid_position_error(value: object) -> InvalidRequestError:
-    """Build the error for an event store position that is malformed or was never issued."""
-    return InvalidRequestError(
-        f"{str(value)[:40]!r} is not a valid position; use one from an earlier response", code="position-invalid"
-    )

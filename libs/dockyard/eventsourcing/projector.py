@@ -11,8 +11,8 @@ from collections.abc import Callable, Collection, Sequence
 from dockyard.clock import Clock, fail_on_stray_cancellation, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
-from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.eventsourcing.position import START_POSITION, invalid_position_error
+from dockyard.errors import InDoubtError, InvalidRequestError, UnavailableError
+from dockyard.eventsourcing.position import START_POSITION
 from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.jobs.suspects import AttemptGuard
@@ -192,7 +192,8 @@ class Projector:
             return True
         async with self._database.read() as connection:
             if position > await PostgresEventStore(connection).get_last_position():
-                raise invalid_position_error(position)
+                message = f"{str(position)[:40]!r} is not a valid position; use one from an earlier response"
+                raise InvalidRequestError(message, code="position-invalid")
         self._waiter_count += 1
         self._urgent_wakeup.set()
         self.wake()
