@@ -7,15 +7,14 @@ See docs/patterns/event-sourcing.md.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
-from typing import Any
 
 import msgspec
-from sqlalchemy import Text, bindparam, text
+from sqlalchemy import Text, TextClause, bindparam, text
 
 from dockyard.db.batch_sql import integer_arrays, text_arrays, timestamp_arrays
-from dockyard.db.connection import Connection
+from dockyard.db.connection import Connection, Values
 from dockyard.eventsourcing.position import SELECT_LAST_POSITION, SELECT_WATERMARK
 from dockyard.personal_data import PersonalValue
 
@@ -88,14 +87,14 @@ class PostgresEventStore:
         streams: dict[str, list[StoredEvent]] = {}
         if stream_ids:
             params = {"stream_type": stream_type, "stream_ids": list(stream_ids)}
-            for event in _to_events(await self._connection.execute(LOAD, params)):
+            for event in await self._select_events(LOAD, params):
                 streams.setdefault(event.stream_id, []).append(event)
         return streams
 
     async def load_versions(self, stream_type: str, stream_id: str, after: int, last: int) -> Sequence[StoredEvent]:
         """Load the events of one stream after version `after`, up to and including version `last`, oldest first."""
         params = {"stream_type": stream_type, "stream_id": stream_id, "after": after, "last": last}
-        return _to_events(await self._connection.execute(LOAD_VERSIONS, params))
+        return await self._select_events(LOAD_VERSIONS, params)
 
     async def load_from_snapshots(
         self, stream_type: str, stream_ids: Collection[str], schema: str
@@ -126,12 +125,15 @@ class PostgresEventStore:
         if watermark <= position:
             return EventPage([], position, watermark, last_position)
         params = {"after": position, "settled": watermark, "limit": limit}
-        events = _to_events(await self._connection.execute(READ_BETWEEN, params))
+        events = await self._select_events(READ_BETWEEN, params)
         return EventPage(events, events[-1].position if len(events) == limit else watermark, watermark, last_position)
 
     async def get_last_position(self) -> int:
         """Return the last position allocated in the event store, even if its event is not yet committed."""
         return int(await self._connection.scalar(SELECT_LAST_POSITION) or 0)
+
+    async def _select_events(self, statement: TextClause, params: Values) -> list[StoredEvent]:
+        return [StoredEvent(*row) for row in await self._connection.execute(statement, params)]
 
 
 class NewEvent(msgspec.Struct, frozen=True):
@@ -262,21 +264,15 @@ READ_BETWEEN = text(
 
 
 def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
-    return {
-        "stream_ids": [append.stream_id for append in appends],
-        "expected": [append.expected_version for append in appends],
-        "counts": [len(append.events) for append in appends],
-        **_event_columns(appends),
-    }
-
-
-def _event_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
     events = [
         (append.stream_id, append.expected_version + number, event)
         for append in appends
         for number, event in enumerate(append.events, start=1)
     ]
     return {
+        "stream_ids": [append.stream_id for append in appends],
+        "expected": [append.expected_version for append in appends],
+        "counts": [len(append.events) for append in appends],
         "event_stream_ids": [stream_id for stream_id, _, _ in events],
         "versions": [version for _, version, _ in events],
         "types": [event.type for _, _, event in events],
@@ -294,7 +290,3 @@ def _personal_rows(appends: Sequence[AppendRequest]) -> list[dict[str, object]]:
         for version, event in enumerate(append.events, start=append.expected_version + 1)
         for value in event.personal
     ]
-
-
-def _to_events(rows: Iterable[Any]) -> list[StoredEvent]:
-    return [StoredEvent(*row) for row in rows]
