@@ -130,7 +130,6 @@ class Repository(Generic[A]):
         listeners, watcher = context.get(tracking.Listeners), context.get(self._create_watcher)
         listeners.on_event[self._cls] = self._listeners
         listeners.on_commit.setdefault(self._cls, []).append(watcher.on_commit)
-        listeners.on_damaged_commit[self._cls] = watcher.reload
 
     def _create_watcher(self, context: FrameworkContext) -> AggregateWatcher[A]:
         return AggregateWatcher(context, self._cls, self.get)

@@ -32,7 +32,8 @@ if TYPE_CHECKING:
 A = TypeVar("A", bound=Aggregate)
 
 EventListener = Callable[["Transaction", Any, Any], None]
-CommitListener = Callable[[Sequence[Any]], None]
+# Receives the aggregates whose events have committed, each with the version that was written.
+CommitListener = Callable[[Sequence[tuple[Any, int]]], None]
 
 log = get_logger(__name__)
 
@@ -43,8 +44,6 @@ class Listeners:
     def __init__(self, _context: FrameworkContext) -> None:
         self.on_event: dict[type[Aggregate], Sequence[EventListener]] = {}
         self.on_commit: dict[type[Aggregate], list[CommitListener]] = {}
-        # Receives the id of an aggregate that has committed events, but whose object is damaged.
-        self.on_damaged_commit: dict[type[Aggregate], Callable[[str], None]] = {}
 
 
 @dataclass(slots=True)
@@ -210,17 +209,10 @@ async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Pen
 
 
 def _on_commit(context: FrameworkContext, cls: type[Aggregate], written: Sequence[tuple[Aggregate, int]]) -> None:
-    listeners = context.get(Listeners)
     for aggregate, _ in written:
         make_read_only(aggregate)
-        if is_damaged(aggregate) and cls in listeners.on_damaged_commit:
-            listeners.on_damaged_commit[cls](aggregate.id)
-    # An object that changed after this append has been written again, or has events that were rolled back.
-    committed = [
-        aggregate for aggregate, version in written if aggregate.version == version and not is_damaged(aggregate)
-    ]
-    for listener in listeners.on_commit.get(cls, ()):
-        listener(committed)
+    for listener in context.get(Listeners).on_commit.get(cls, ()):
+        listener(written)
 
 
 def _conflict_error(change: _PendingEvents) -> DockyardError:

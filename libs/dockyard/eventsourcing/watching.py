@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.watcher import Watcher
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate, definition_of
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of, is_damaged
 from dockyard.eventsourcing.loading import load_aggregates
 
 A = TypeVar("A", bound=Aggregate)
@@ -33,18 +33,20 @@ class AggregateWatcher(Generic[A]):
         self._clock = context.clock
         self._watcher = Watcher(context, f"aggregate-{definition_of(cls).name}", self._load)
 
-    def on_commit(self, aggregates: Sequence[A]) -> None:
-        """Deliver the aggregates that this replica has changed."""
-        for aggregate in aggregates:
-            self._remember(aggregate)
-            if aggregate.version == len(aggregate.recorded_events):
-                self._watcher.mark_local(aggregate.id)
-            self._watcher.publish(aggregate.id, aggregate)
+    def on_commit(self, written: Sequence[tuple[A, int]]) -> None:
+        """Deliver the aggregates that this replica has changed, if they are still at the version that was written.
 
-    def reload(self, aggregate_id: str) -> None:
-        """Have the waiting requests read an aggregate that this replica has changed, but whose state it lacks."""
-        self._recent.pop(aggregate_id, None)
-        self._watcher.publish_key(aggregate_id)
+        An object that has changed since then has been written again, or has events that were rolled back.
+        """
+        for aggregate, version in written:
+            if is_damaged(aggregate):  # Its state is unknown, so the waiting requests must read it.
+                self._recent.pop(aggregate.id, None)
+                self._watcher.publish_key(aggregate.id)
+            elif aggregate.version == version:
+                self._remember(aggregate)
+                if aggregate.version == len(aggregate.recorded_events):
+                    self._watcher.mark_local(aggregate.id)
+                self._watcher.publish(aggregate.id, aggregate)
 
     async def wait_for(self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float) -> A:
         """Return an aggregate once it satisfies `until`, or its current state after the timeout."""
