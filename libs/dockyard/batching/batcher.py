@@ -189,7 +189,7 @@ class Batcher(Generic[C, R]):
             batch = self._take_batch()
             if not batch:
                 break
-            await self._process_batch(batch)
+            await self._run_with_bisection(batch)
         # The done callback runs later. Until then, a new item would rely on a worker that has already exited.
         self._workers.discard(cast(asyncio.Task[None], asyncio.current_task()))
 
@@ -206,13 +206,6 @@ class Batcher(Generic[C, R]):
             finally:
                 timer.cancel()
 
-    async def _process_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> None:
-        try:
-            await self._run_with_bisection(batch)
-        finally:
-            if self._key is not None:
-                self._busy_keys.difference_update(entry.key for entry in batch if not entry.is_pending)
-
     def _take_batch(self) -> list[_BatcherQueueEntry[C, R]]:
         """Remove the next batch from the queue, leaving items whose key is busy for later.
 
@@ -220,7 +213,6 @@ class Batcher(Generic[C, R]):
         """
         batch: list[_BatcherQueueEntry[C, R]] = []
         skipped: list[_BatcherQueueEntry[C, R]] = []
-        skipped_keys: set[Hashable] = set()
         now = self._monotonic()
         while self._queue and len(batch) < self._batch_size_max:
             entry = self._queue.popleft()
@@ -230,12 +222,10 @@ class Batcher(Generic[C, R]):
                 self._resolve(entry, expired_in_queue_error())
                 continue
             if self._key is not None:
-                key = entry.key
-                if key in self._busy_keys or key in skipped_keys:
-                    skipped_keys.add(key)
+                if entry.key in self._busy_keys:
                     skipped.append(entry)
                     continue
-                self._busy_keys.add(key)
+                self._busy_keys.add(entry.key)
             batch.append(entry)
         self._queue.extendleft(reversed(skipped))
         return batch
@@ -257,6 +247,9 @@ class Batcher(Generic[C, R]):
             for part in parts:
                 self._resolve_all(part, [InDoubtError(f"{self.name} was stopped during a batch")] * len(part))
             raise
+        finally:
+            if self._key is not None:
+                self._busy_keys.difference_update(entry.key for entry in batch if not entry.is_pending)
 
     async def _try_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | BaseException] | None:
         """Run a batch and return one outcome per item, or None if it must be split to find the failing item."""

@@ -21,26 +21,24 @@ class SingleFlight(Generic[R]):
 
     Args:
         name: Used in error messages.
-        in_flight_max: The maximum number of keys that run at the same time.
     """
 
-    def __init__(self, name: str, in_flight_max: int = IN_FLIGHT_MAX) -> None:
+    def __init__(self, name: str) -> None:
         self._name = name
-        self._in_flight_max = in_flight_max
         self._in_flight: dict[Hashable, asyncio.Task[R]] = {}
 
     async def run(self, key: Hashable, work: Callable[[], Awaitable[R]]) -> R:
         """Return the result of the task in flight for this key, starting `work` as that task if there is none.
 
         Raises:
-            OverloadedError: If a new task would exceed `in_flight_max`.
+            OverloadedError: If a new task would exceed `IN_FLIGHT_MAX`.
             Exception: The error that the task raised.
         """
         task = self._in_flight.get(key)
         if task is None:
-            if len(self._in_flight) >= self._in_flight_max:
+            if len(self._in_flight) >= IN_FLIGHT_MAX:
                 raise OverloadedError(
-                    f"{self._name} has {self._in_flight_max} calls in flight; retry later", retry_after_seconds=1.0
+                    f"{self._name} has {IN_FLIGHT_MAX} calls in flight; retry later", retry_after_seconds=1.0
                 )
             task = asyncio.get_running_loop().create_task(_run_detached(work))
             self._in_flight[key] = task
