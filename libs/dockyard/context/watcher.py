@@ -27,17 +27,16 @@ LOCAL_KEYS_MAX = 2000
 
 
 class RecordSubscription(Generic[T]):
-    """The values that one record has had since a request subscribed to it."""
+    """The values that one record has had since a request subscribed to it.
+
+    Attributes:
+        is_closed: True if the service is shutting down.
+    """
 
     def __init__(self) -> None:
+        self.is_closed = False
         self._values: deque[T] = deque()
-        self._is_closed = False
         self._changed = asyncio.Event()
-
-    @property
-    def is_closed(self) -> bool:
-        """True if the service is shutting down."""
-        return self._is_closed
 
     async def wait_until(self, predicate: Callable[[T], bool]) -> T:
         """Return the first value that satisfies `predicate`. Values may repeat or arrive out of order.
@@ -49,7 +48,7 @@ class RecordSubscription(Generic[T]):
             while self._values:
                 if predicate(value := self._values.popleft()):
                     return value
-            if self._is_closed:
+            if self.is_closed:
                 raise TimeoutError
             self._changed.clear()
             await self._changed.wait()
@@ -61,7 +60,7 @@ class RecordSubscription(Generic[T]):
 
     def close(self) -> None:
         """End the wait."""
-        self._is_closed = True
+        self.is_closed = True
         self._changed.set()
 
 
@@ -200,7 +199,7 @@ class _SharedChannel:
     def send(self, name: str, key: str) -> None:
         is_known_to_be_alone = self._membership.token and not self._membership.peer_tokens
         if not is_known_to_be_alone:
-            self._channel.notify([f"{name}:{key}"])
+            self._channel.notify(f"{name}:{key}")
 
     def _receive(self, tokens: Collection[str]) -> None:
         for token in tokens:

@@ -49,14 +49,10 @@ class PgNotifyChannel:
         self._pending_tokens: dict[str, None] = {}
         self._wakeup = asyncio.Event()
 
-    def notify(self, tokens: Iterable[str]) -> None:
-        """Queue short strings, such as ids, for a best-effort broadcast to the other replicas via PostgreSQL NOTIFY.
-
-        The strings must not contain whitespace.
-        """
-        self._pending_tokens.update(dict.fromkeys(tokens))
-        if self._pending_tokens:
-            self._wakeup.set()
+    def notify(self, token: str) -> None:
+        """Queue a short string without whitespace for a best-effort broadcast to the other replicas."""
+        self._pending_tokens[token] = None
+        self._wakeup.set()
 
     async def run(self) -> None:
         """Send queued PostgreSQL notifications and listen for those of other replicas, until cancelled."""
@@ -86,10 +82,8 @@ class PgNotifyChannel:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
-            payloads, self._pending_tokens = (
-                pack_payloads(self._sender_id, list(self._pending_tokens)[-PENDING_TOKENS_MAX:]),
-                {},
-            )
+            payloads = pack_payloads(self._sender_id, list(self._pending_tokens)[-PENDING_TOKENS_MAX:])
+            self._pending_tokens = {}
             try:
                 with fail_on_stray_cancellation():
                     async with self._database.read() as connection:
