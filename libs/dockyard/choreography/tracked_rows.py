@@ -9,6 +9,7 @@ from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection, Row
 from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeTask
+from dockyard.idempotency.key_purge import start_purge
 
 RUNNING, WAITING, ABORTED, PARKED, ENDED = "running", "waiting", "aborted", "parked", "ended"
 
@@ -134,8 +135,8 @@ async def lock(connection: Connection, kind: str, transaction_id: str) -> Row | 
 
 def start_maintenance(context: FrameworkContext) -> PurgeTask:
     """Start the backlog metrics and the purge of ended choreographies, and return the latter."""
-    settings = context.settings
-    values = {"seconds": settings.transaction_history_retention_days * SECONDS_PER_DAY, "limit": BATCH_SIZE_MAX}
+    seconds = context.settings.transaction_history_retention_days * SECONDS_PER_DAY
+    values = {"seconds": seconds, "limit": BATCH_SIZE_MAX}
 
     async def steps() -> AsyncGenerator[int, None]:
         count = BATCH_SIZE_MAX
@@ -144,7 +145,5 @@ def start_maintenance(context: FrameworkContext) -> PurgeTask:
                 count = await connection.count(PURGE, values)
             yield count
 
-    purge = PurgeTask("choreographies", steps, context.clock, settings.purge_interval_seconds)
-    context.add_task(purge.run)
     context.add_task(BacklogMonitor(context.database, [CHOREOGRAPHY_BACKLOG], context.clock).run)
-    return purge
+    return start_purge(context, "choreographies", steps)

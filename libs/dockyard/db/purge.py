@@ -82,8 +82,10 @@ class PurgeTask:
         return purged
 
 
-def purge_by_id_range(database: Database, delete: TextClause, prefix: str, days: float, clock: Clock) -> PurgeSteps:
-    """Build a generator function that deletes expired records in batches, finding them by time-sortable id.
+async def purge_by_id_range(
+    database: Database, delete: TextClause, prefix: str, days: float, clock: Clock
+) -> AsyncGenerator[int, None]:
+    """Delete expired records in batches, finding them by time-sortable id, and yield the size of each batch.
 
     Args:
         database: The database that stores the records.
@@ -94,14 +96,10 @@ def purge_by_id_range(database: Database, delete: TextClause, prefix: str, days:
         clock: Provides the current time.
     """
     seconds = days * SECONDS_PER_DAY
-
-    async def steps() -> AsyncGenerator[int, None]:
-        before = min_id_at(prefix, clock.unix_ms() - round(seconds * 1000))
-        values = {"before": before, "seconds": seconds, "limit": BATCH_SIZE_MAX}
-        count, after = BATCH_SIZE_MAX, min_id_at(prefix, 0)
-        while count == BATCH_SIZE_MAX:
-            async with database.transaction() as connection:
-                count, after = (await connection.execute(delete, {**values, "after": after})).one()
-            yield count
-
-    return steps
+    before = min_id_at(prefix, clock.unix_ms() - round(seconds * 1000))
+    values = {"before": before, "seconds": seconds, "limit": BATCH_SIZE_MAX}
+    count, after = BATCH_SIZE_MAX, min_id_at(prefix, 0)
+    while count == BATCH_SIZE_MAX:
+        async with database.transaction() as connection:
+            count, after = (await connection.execute(delete, {**values, "after": after})).one()
+        yield count

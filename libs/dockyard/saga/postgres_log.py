@@ -372,9 +372,7 @@ def saga_purge(database: Database, retention_days: float, clock: Clock) -> Purge
             if saga_id is None:
                 return
             prefix = transaction_id_of(saga_id).rpartition("_")[0]
-            async with aclosing(
-                purge_by_id_range(database, PURGE_ENDED_SAGAS, prefix, retention_days, clock)()
-            ) as purge:
+            async with aclosing(purge_by_id_range(database, PURGE_ENDED_SAGAS, prefix, retention_days, clock)) as purge:
                 async for count in purge:
                     yield count
             # The timestamp in an id starts with the digit 0 until the year 2527.
