@@ -169,16 +169,16 @@ class Eraser:
 
     async def _erase_unfinished_work(self, subject: str) -> None:
         """Go through the tables in the order in which a payload can move from one to the next."""
-        messages = _marked(self._types.messages)
         for table, types in (
-            (work_tables.JOBS, messages),
-            (work_tables.JOBS, _marked({KIND_PREFIX + name: cls for name, cls in self._types.timers.items()})),
-            *((work_tables.SAGAS, _marked({name: cls})) for name, cls in self._types.sagas),
-            (work_tables.EXTERNAL_CALLS, _marked(self._types.actions)),
-            (work_tables.DEFERRED_EVENTS, messages),
-            (work_tables.OUTBOX, messages),
+            (work_tables.JOBS, self._types.messages),
+            (work_tables.JOBS, {KIND_PREFIX + name: cls for name, cls in self._types.timers.items()}),
+            *((work_tables.SAGAS, {name: cls}) for name, cls in self._types.sagas),
+            (work_tables.EXTERNAL_CALLS, self._types.actions),
+            (work_tables.DEFERRED_EVENTS, self._types.messages),
+            (work_tables.OUTBOX, self._types.messages),
         ):
-            if unfinished := await work_tables.erase_or_find(self._database, table, types, subject):
+            marked = {name: cls for name, cls in types.items() if marked_fields(cls)}
+            if unfinished := await work_tables.erase_or_find(self._database, table, marked, subject):
                 raise _waiting_for(unfinished)
 
     async def _erase_values(self, subject: str) -> bool:
@@ -230,10 +230,6 @@ async def _check_readable(connection: Connection, cls: type[Aggregate], ids: lis
         except UnavailableError as error:
             cause = type(error.__cause__).__name__
             raise _waiting_for(f"a release in which {cls.__name__} accepts None for erased fields ({cause})") from error
-
-
-def _marked(types: Mapping[str, type]) -> dict[str, type]:
-    return {name: cls for name, cls in types.items() if marked_fields(cls)}
 
 
 def _waiting_for(what: str, retry_after_seconds: float | None = None) -> PendingError:
