@@ -18,22 +18,15 @@ from starlette.types import Scope
 from starlette.websockets import WebSocketState
 
 from dockyard.errors import (
-    ConflictError,
     DockyardError,
-    IdempotencyKeyReusedError,
     InDoubtError,
-    InvalidRequestError,
-    LockTimeoutError,
-    NotFoundError,
-    OverloadedError,
     PermissionDeniedError,
     RateLimitedError,
-    RejectedError,
-    RequestInProgressError,
     UnauthenticatedError,
     UnavailableError,
     get_retry_after,
 )
+from dockyard.http.problem_types import find_advice
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import add_error_event, current_ids
 
@@ -42,22 +35,6 @@ IDEMPOTENCY_KEY = "Idempotency-Key"
 HTTP_METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 # A response lists at most this many invalid fields.
 FIELD_PROBLEMS_MAX = 20
-
-HTTP_STATUSES: Mapping[type[DockyardError], int] = {
-    InvalidRequestError: 400,
-    UnauthenticatedError: 401,
-    PermissionDeniedError: 403,
-    NotFoundError: 404,
-    ConflictError: 409,
-    RequestInProgressError: 409,
-    IdempotencyKeyReusedError: 422,
-    RejectedError: 409,
-    UnavailableError: 503,
-    OverloadedError: 429,
-    LockTimeoutError: 503,
-    InDoubtError: 504,
-    DockyardError: 500,
-}
 
 TITLES: Mapping[int, str] = {
     400: "The request is malformed",
@@ -146,8 +123,8 @@ def problem_response(
 
 
 def to_http_status(error: DockyardError) -> int:
-    """Return the HTTP status for an error, using its nearest base class in `HTTP_STATUSES`."""
-    return next(HTTP_STATUSES[error_class] for error_class in type(error).__mro__ if error_class in HTTP_STATUSES)
+    """Return the HTTP status for an error."""
+    return find_advice(type(error)).status
 
 
 async def on_dockyard_error(request: HTTPConnection, error: Exception) -> Any:

@@ -90,7 +90,7 @@ CHECK_OUTCOME = ErrorHandlingAdvice(
     504, "The request may have taken effect. Check its outcome, or retry with the same Idempotency-Key."
 )
 
-# An error's nearest base class in this table applies, as for its HTTP status.
+# The HTTP status of each error, with the advice for the client.
 ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
     InvalidRequestError: FIX_REQUEST,
     UnauthenticatedError: GET_TOKEN,
@@ -296,6 +296,9 @@ def document_error(
 
 
 def _to_advice(error: type[DockyardError] | tuple[int, str]) -> ErrorHandlingAdvice:
-    if isinstance(error, tuple):
-        return ErrorHandlingAdvice(*error)
-    return next(ADVICE_BY_ERROR[base] for base in error.__mro__ if base in ADVICE_BY_ERROR)
+    return ErrorHandlingAdvice(*error) if isinstance(error, tuple) else find_advice(error)
+
+
+def find_advice(error_class: type[DockyardError]) -> ErrorHandlingAdvice:
+    """Return the status and the advice of an error's nearest base class in `ADVICE_BY_ERROR`."""
+    return next(ADVICE_BY_ERROR[base] for base in error_class.__mro__ if base in ADVICE_BY_ERROR)

@@ -1,7 +1,8 @@
 import msgspec
 
 from dockyard.errors import DockyardError, RejectedError
-from dockyard.http.problem_details import HTTP_STATUSES, Problem, problem_response, to_http_status
+from dockyard.http.problem_details import Problem, problem_response, to_http_status
+from dockyard.http.problem_types import ADVICE_BY_ERROR
 from tests.tracing import in_trace
 from tests.unit.edge.error_hierarchy_helpers import unmapped_errors
 
@@ -26,9 +27,9 @@ EXPECTED_STATUSES = {
 
 
 def test_every_error_has_an_http_status() -> None:
-    assert unmapped_errors(DockyardError, HTTP_STATUSES) == set()
+    assert unmapped_errors(DockyardError, ADVICE_BY_ERROR) == set()
     assert RejectedError in unmapped_errors(DockyardError, {DockyardError: 500})
-    assert {error_class.__name__: status for error_class, status in HTTP_STATUSES.items()} == EXPECTED_STATUSES
+    assert {error.__name__: to_http_status(error("no")) for error in ADVICE_BY_ERROR} == EXPECTED_STATUSES
 
 
 def test_error_subclass_gets_the_status_of_its_base_class() -> None:

@@ -13,7 +13,7 @@ from grpc.aio import AioRpcError, Metadata
 
 from dockyard.errors import DockyardError
 from dockyard.grpc.errors import from_rpc_error
-from dockyard.http.problem_details import HTTP_STATUSES, TITLES
+from dockyard.http.problem_details import TITLES
 from dockyard.http.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHandlingAdvice
 from order.domain import OrderStatus
 from psp.domain import DECLINES, ChargeStatus
@@ -126,8 +126,7 @@ def advice_for(error_class: type[Exception]) -> ErrorHandlingAdvice:
     return next(ADVICE_BY_ERROR[base] for base in error_class.__mro__ if base in ADVICE_BY_ERROR)
 
 
-def test_advice_status_matches_the_http_status_of_the_error() -> None:
-    assert {error_class: advice.status for error_class, advice in ADVICE_BY_ERROR.items()} == HTTP_STATUSES
+def test_every_advised_status_has_a_title() -> None:
     assert {advice.status for problem in PROBLEM_TYPES.values() for advice in problem.all_advice} <= set(TITLES)
 
 
