@@ -107,7 +107,25 @@ ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
     DockyardError: REPORT_BUG,
 }
 
-_REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
+# Mirrors how `libs/dockyard/grpc/errors.py` treats a status without error details. Any other status is in doubt.
+_GRPC_ADVICE: Mapping[int, ErrorHandlingAdvice] = {
+    code_pb2.INVALID_ARGUMENT: FIX_REQUEST,
+    code_pb2.NOT_FOUND: CHECK_URL,
+    code_pb2.PERMISSION_DENIED: ASK_FOR_ACCESS,
+    code_pb2.UNAUTHENTICATED: GET_TOKEN,
+    code_pb2.UNIMPLEMENTED: FIX_REQUEST,
+}
+_GRPC_PROBLEMS: Mapping[str, ProblemType] = {
+    f"grpc-{name.lower().replace('_', '-')}": ProblemType(
+        f"A gRPC call to another service failed with {name} and no error details.",
+        _GRPC_ADVICE.get(code, CHECK_OUTCOME),
+    )
+    for name, code in code_pb2.Code.items()
+    if code != code_pb2.OK
+}
+
+PROBLEM_TYPES: dict[str, ProblemType] = {
+    # Invalid requests.
     "body-too-large": ProblemType("The request body exceeds the size limit.", SEND_LESS),
     "malformed-body": ProblemType("The request body cannot be parsed as its Content-Type.", FIX_REQUEST),
     "payload-too-large": ProblemType("A request, result or event exceeds the size limit.", FIX_REQUEST),
@@ -128,9 +146,7 @@ _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
     "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_REQUEST),
     "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
     "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", FIX_REQUEST),
-}
-
-_ACCESS_PROBLEMS: Mapping[str, ProblemType] = {
+    # Authentication and authorisation.
     "unauthenticated": ProblemType("The request has no valid credentials.", GET_TOKEN),
     "invalid-token": ProblemType("The token is malformed, expired, or not from this system's issuer.", GET_TOKEN),
     "insufficient-scope": ProblemType("The token lacks the scope that `details.scope` names.", ASK_FOR_ACCESS),
@@ -141,9 +157,7 @@ _ACCESS_PROBLEMS: Mapping[str, ProblemType] = {
     "host-not-allowed": ProblemType("The Host header is not one of the service's ALLOWED_HOSTS.", FIX_REQUEST),
     "issuer-unavailable": ProblemType("The token has an unknown key, and its issuer cannot be reached.", RETRY),
     "peer-access-denied": ProblemType("Another service has refused this service's credentials.", RETRY),
-}
-
-_STATE_PROBLEMS: Mapping[str, ProblemType] = {
+    # The state of a resource or a transaction.
     "conflict": ProblemType("The resource's current state does not allow this operation.", RELOAD_STATE),
     "rejected": ProblemType("The request violates a business rule.", DO_NOT_RETRY),
     "request-in-progress": ProblemType("The same request is still being processed.", RETRY_SAME_KEY, CHECK_OUTCOME),
@@ -160,9 +174,7 @@ _STATE_PROBLEMS: Mapping[str, ProblemType] = {
     "already-compensated": ProblemType(
         "The compensation arrived before the action, so the action will never run.", DO_NOT_RETRY
     ),
-}
-
-_ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
+    # Admin actions.
     "saga-id-reused": ProblemType("The saga's id belongs to another saga, or to another input.", RELOAD_STATE),
     "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE, DO_NOT_RETRY),
     "already-compensating": ProblemType("The transaction is already being compensated.", RELOAD_STATE),
@@ -199,9 +211,7 @@ _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
     "steps-outstanding": ProblemType(
         "Actions or compensations may still be outstanding. `details` lists them.", RELOAD_STATE
     ),
-}
-
-_INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
+    # Infrastructure and dependencies.
     "breaker-open": ProblemType("A dependency failed too often, so its circuit breaker is open.", RETRY),
     "broker-unavailable": ProblemType("The message broker is unavailable.", RETRY),
     "database-busy": ProblemType("Another transaction has locked a required row, or the schema is changing.", RETRY),
@@ -241,31 +251,6 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
     "unknown-contract": ProblemType("This replica's release does not know an action, an event or a value.", RETRY),
     "version-conflict": ProblemType("A concurrent request changed the same aggregate.", RETRY),
     "wait-timed-out": ProblemType("A signal or the result of a pending action did not arrive in time.", DO_NOT_RETRY),
-}
-
-# Mirrors how `libs/dockyard/grpc/errors.py` treats a status without error details. Any other status is in doubt.
-_GRPC_ADVICE: Mapping[int, ErrorHandlingAdvice] = {
-    code_pb2.INVALID_ARGUMENT: FIX_REQUEST,
-    code_pb2.NOT_FOUND: CHECK_URL,
-    code_pb2.PERMISSION_DENIED: ASK_FOR_ACCESS,
-    code_pb2.UNAUTHENTICATED: GET_TOKEN,
-    code_pb2.UNIMPLEMENTED: FIX_REQUEST,
-}
-_GRPC_PROBLEMS: Mapping[str, ProblemType] = {
-    f"grpc-{name.lower().replace('_', '-')}": ProblemType(
-        f"A gRPC call to another service failed with {name} and no error details.",
-        _GRPC_ADVICE.get(code, CHECK_OUTCOME),
-    )
-    for name, code in code_pb2.Code.items()
-    if code != code_pb2.OK
-}
-
-PROBLEM_TYPES: dict[str, ProblemType] = {
-    **_REQUEST_PROBLEMS,
-    **_ACCESS_PROBLEMS,
-    **_STATE_PROBLEMS,
-    **_ADMIN_PROBLEMS,
-    **_INFRASTRUCTURE_PROBLEMS,
     **_GRPC_PROBLEMS,
 }
 
