@@ -161,7 +161,7 @@ def _errors() -> Iterator[str]:
     for title, problems in (("Framework", FRAMEWORK_PROBLEMS), ("Shop", shop)):
         yield f"## {title}"
         for code, problem in sorted(problems.items()):
-            advice = (f"**{advice.status}** {_escape(advice.next_step)}" for advice in problem.all_advice)
+            advice = (f"**{advice.status}** {_escape(advice.next_step)}" for advice in problem.advice)
             yield _definition(f"`{code}`{{ #{code} }}", "<br>".join([_escape(problem.meaning), *advice]))
 
 

@@ -162,12 +162,12 @@ def _render_index(root: str, about: Mapping[str, str], links: IndexPageLinks) ->
 
 
 def _problem_to_dict(root: str, code: str, problem: ProblemType) -> dict[str, Any]:
-    responses = [{"status": advice.status, "next_step": advice.next_step} for advice in problem.all_advice]
+    responses = [{"status": advice.status, "next_step": advice.next_step} for advice in problem.advice]
     return {"type": f"{root}/problems/{code}", "code": code, "meaning": problem.meaning, "responses": responses}
 
 
 def _render_problem(root: str, problem: ProblemType) -> str:
-    responses = "\n".join(_render_advice(advice) for advice in problem.all_advice)
+    responses = "\n".join(_render_advice(advice) for advice in problem.advice)
     footer = f'<footer><a href="{root}/problems">All problems</a></footer>'
     return f"<p>{_render_text(problem.meaning)}</p>\n<dl>\n{responses}\n</dl>\n{footer}"
 
@@ -183,7 +183,7 @@ def _render_table(root: str, problems: Mapping[str, ProblemType]) -> str:
 
 
 def _render_row(root: str, code: str, problem: ProblemType) -> str:
-    statuses = ", ".join(sorted({str(advice.status) for advice in problem.all_advice}))
+    statuses = ", ".join(sorted({str(advice.status) for advice in problem.advice}))
     link = f'<a href="{root}/problems/{code}"><code>{code}</code></a>'
     return f"<tr><td>{link}</td><td>{statuses}</td><td>{_render_text(problem.meaning)}</td></tr>"
 

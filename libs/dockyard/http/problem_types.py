@@ -38,21 +38,16 @@ class ErrorHandlingAdvice:
     next_step: str
 
 
-@dataclass(frozen=True, slots=True)
 class ProblemType:
     """The documentation of one API error code: its meaning and the advice for the client.
 
-    `alternative` is set for a code that can come with a second status or call for a different reaction.
+    The usual advice comes first. A code has a second one if it can come with another status or call for a different
+    reaction.
     """
 
-    meaning: str
-    advice: ErrorHandlingAdvice
-    alternative: ErrorHandlingAdvice | None = None
-
-    @property
-    def all_advice(self) -> tuple[ErrorHandlingAdvice, ...]:
-        """The advice for a client that receives an API error code: the usual advice, then any alternative."""
-        return (self.advice,) if self.alternative is None else (self.advice, self.alternative)
+    def __init__(self, meaning: str, *advice: ErrorHandlingAdvice) -> None:
+        self.meaning = meaning
+        self.advice = advice
 
 
 FIX_REQUEST = ErrorHandlingAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
@@ -277,11 +272,9 @@ def document_error(
             advice of its own, such as `(402, "Top up your balance.")`.
         alternative: The same for a code that is also raised with a second class.
     """
-    PROBLEM_TYPES[code] = ProblemType(meaning, _to_advice(error), _to_advice(alternative) if alternative else None)
-
-
-def _to_advice(error: type[DockyardError] | tuple[int, str]) -> ErrorHandlingAdvice:
-    return ErrorHandlingAdvice(*error) if isinstance(error, tuple) else find_advice(error)
+    kinds = (error, alternative) if alternative else (error,)
+    advice = [ErrorHandlingAdvice(*kind) if isinstance(kind, tuple) else find_advice(kind) for kind in kinds]
+    PROBLEM_TYPES[code] = ProblemType(meaning, *advice)
 
 
 def find_advice(error_class: type[DockyardError]) -> ErrorHandlingAdvice:

@@ -117,7 +117,7 @@ def test_advice_for_a_code_matches_its_error_classes() -> None:
     mismatches = {
         (code, name)
         for code, name in all_raised_codes()
-        if name in kinds and advice_for(kinds[name]) not in PROBLEM_TYPES[code].all_advice
+        if name in kinds and advice_for(kinds[name]) not in PROBLEM_TYPES[code].advice
     }
     assert mismatches == set()
 
@@ -127,10 +127,10 @@ def advice_for(error_class: type[Exception]) -> ErrorHandlingAdvice:
 
 
 def test_every_advised_status_has_a_title() -> None:
-    assert {advice.status for problem in PROBLEM_TYPES.values() for advice in problem.all_advice} <= set(TITLES)
+    assert {advice.status for problem in PROBLEM_TYPES.values() for advice in problem.advice} <= set(TITLES)
 
 
 @pytest.mark.parametrize("code", [code for code in grpc.StatusCode if code is not grpc.StatusCode.OK])
 def test_advice_for_a_bare_grpc_status_matches_the_mapped_error(code: grpc.StatusCode) -> None:
     error = from_rpc_error(AioRpcError(code, Metadata(), Metadata(), "no reason"))
-    assert PROBLEM_TYPES[error.code].advice == advice_for(type(error))
+    assert PROBLEM_TYPES[error.code].advice == (advice_for(type(error)),)
