@@ -5,14 +5,13 @@ Changing one breaks other versions or makes data unreadable.
 
 from typing import get_args
 
-from dockyard.grpc.errors import STATUS_CODES, WIRE_NAMES
+from dockyard.grpc.errors import WIRE_KINDS
 from dockyard.saga.log_entries import AnyLogEntry
 from order.domain import OrderEvent
 
 
 def test_every_error_class_has_a_stable_wire_name() -> None:
-    assert WIRE_NAMES.keys() == STATUS_CODES.keys()
-    assert list(WIRE_NAMES.values()) == [
+    assert [kind.name for kind in WIRE_KINDS.values()] == [
         "invalid-request",
         "unauthenticated",
         "permission-denied",

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import grpc
 from google.protobuf import any_pb2, duration_pb2
@@ -37,42 +37,38 @@ VIOLATIONS_MAX = 10
 
 STATUS_DETAILS_KEY = "grpc-status-details-bin"
 
-STATUS_CODES: Mapping[type[DockyardError], int] = {
-    InvalidRequestError: code_pb2.INVALID_ARGUMENT,
-    UnauthenticatedError: code_pb2.UNAUTHENTICATED,
-    PermissionDeniedError: code_pb2.PERMISSION_DENIED,
-    NotFoundError: code_pb2.NOT_FOUND,
-    ConflictError: code_pb2.FAILED_PRECONDITION,
-    RequestInProgressError: code_pb2.ABORTED,
-    IdempotencyKeyReusedError: code_pb2.INVALID_ARGUMENT,
-    RejectedError: code_pb2.FAILED_PRECONDITION,
-    UnavailableError: code_pb2.UNAVAILABLE,
-    OverloadedError: code_pb2.RESOURCE_EXHAUSTED,
-    LockTimeoutError: code_pb2.UNAVAILABLE,
-    InDoubtError: code_pb2.DEADLINE_EXCEEDED,
-    DockyardError: code_pb2.INTERNAL,
-}
 
-# Sent in `ErrorInfo.metadata["kind"]`. These names are part of the API: they must not follow a class rename.
-WIRE_NAMES: Mapping[type[DockyardError], str] = {
-    InvalidRequestError: "invalid-request",
-    UnauthenticatedError: "unauthenticated",
-    PermissionDeniedError: "permission-denied",
-    NotFoundError: "not-found",
-    ConflictError: "conflict",
-    RequestInProgressError: "request-in-progress",
-    IdempotencyKeyReusedError: "idempotency-key-reused",
-    RejectedError: "rejected",
-    UnavailableError: "unavailable",
-    OverloadedError: "overloaded",
-    LockTimeoutError: "lock-timeout",
-    InDoubtError: "in-doubt",
-    DockyardError: "internal",
+class WireKind(NamedTuple):
+    """The name and the status code with which a class of errors is sent.
+
+    Attributes:
+        name: Sent in `ErrorInfo.metadata["kind"]`. It is part of the API, and must not follow a class rename.
+        code: The gRPC status code.
+    """
+
+    name: str
+    code: int
+
+
+WIRE_KINDS: Mapping[type[DockyardError], WireKind] = {
+    InvalidRequestError: WireKind("invalid-request", code_pb2.INVALID_ARGUMENT),
+    UnauthenticatedError: WireKind("unauthenticated", code_pb2.UNAUTHENTICATED),
+    PermissionDeniedError: WireKind("permission-denied", code_pb2.PERMISSION_DENIED),
+    NotFoundError: WireKind("not-found", code_pb2.NOT_FOUND),
+    ConflictError: WireKind("conflict", code_pb2.FAILED_PRECONDITION),
+    RequestInProgressError: WireKind("request-in-progress", code_pb2.ABORTED),
+    IdempotencyKeyReusedError: WireKind("idempotency-key-reused", code_pb2.INVALID_ARGUMENT),
+    RejectedError: WireKind("rejected", code_pb2.FAILED_PRECONDITION),
+    UnavailableError: WireKind("unavailable", code_pb2.UNAVAILABLE),
+    OverloadedError: WireKind("overloaded", code_pb2.RESOURCE_EXHAUSTED),
+    LockTimeoutError: WireKind("lock-timeout", code_pb2.UNAVAILABLE),
+    InDoubtError: WireKind("in-doubt", code_pb2.DEADLINE_EXCEEDED),
+    DockyardError: WireKind("internal", code_pb2.INTERNAL),
 }
 
 # The error class for each wire name. "internal" is left out: after a bug in the server, the outcome is in doubt.
 _ERROR_CLASSES: Mapping[str, type[DockyardError]] = {
-    name: error_class for error_class, name in WIRE_NAMES.items() if error_class is not DockyardError
+    kind.name: error_class for error_class, kind in WIRE_KINDS.items() if error_class is not DockyardError
 }
 
 # The statuses that prove, even without error details, that the call had no effect. RESOURCE_EXHAUSTED does not: gRPC
@@ -95,14 +91,14 @@ KIND_KEY = "kind"
 M = TypeVar("M", bound=Message)
 
 
-def to_status_code(error: DockyardError) -> int:
-    """Return the gRPC status code for an error, using its nearest base class in `STATUS_CODES`."""
-    return next(STATUS_CODES[error_class] for error_class in type(error).__mro__ if error_class in STATUS_CODES)
+def find_wire_kind(error: DockyardError) -> WireKind:
+    """Return the wire name and the status code of an error's nearest base class in `WIRE_KINDS`."""
+    return next(WIRE_KINDS[base] for base in type(error).__mro__ if base in WIRE_KINDS)
 
 
 def to_rich_status(error: DockyardError) -> status_pb2.Status:
     """Convert an error to a `google.rpc.Status` with `ErrorInfo`, and `RetryInfo` and `BadRequest` if they apply."""
-    kind = next(WIRE_NAMES[error_class] for error_class in type(error).__mro__ if error_class in WIRE_NAMES)
+    kind, code = find_wire_kind(error)
     message = _truncate(error.message)
     metadata = {key: _truncate(value) for key, value in error.details.items()}
     details: list[Any] = [
@@ -119,7 +115,7 @@ def to_rich_status(error: DockyardError) -> status_pb2.Status:
             for path, rule in list(fields.items())[:VIOLATIONS_MAX]
         ]
         details.append(error_details_pb2.BadRequest(field_violations=violations))
-    return status_pb2.Status(code=to_status_code(error), message=message, details=[_pack(detail) for detail in details])
+    return status_pb2.Status(code=code, message=message, details=[_pack(detail) for detail in details])
 
 
 def _truncate(text: str) -> str:

@@ -19,7 +19,7 @@ from opentelemetry.trace import SpanKind
 from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError, ceil_ms, get_retry_after
 from dockyard.grpc.call_memory import CallMemory, GrpcMemoryLimiter, ServicerContext, wrap_deserializer, wrap_serializer
-from dockyard.grpc.errors import to_rich_status, to_status_code
+from dockyard.grpc.errors import find_wire_kind, to_rich_status
 from dockyard.grpc.standard_services import HEALTH_CHECKS, V1, V1ALPHA, HealthServicer, enable_reflection
 from dockyard.grpc.stream_limits import CallAdmitter, GrpcStreamLimiter
 from dockyard.grpc.validation import validate_message
@@ -219,7 +219,7 @@ async def _abort(method: str, context: ServicerContext, error: Exception) -> NoR
 
     An unexpected error is logged, and the client receives only INTERNAL and the trace id.
     """
-    if not isinstance(error, DockyardError) or to_status_code(error) == code_pb2.INTERNAL:
+    if not isinstance(error, DockyardError) or find_wire_kind(error).code == code_pb2.INTERNAL:
         log.error("gRPC call failed", exc_info=error, extra={"method": method})
         error = DockyardError("the error is logged under this trace id", details={"trace_id": current_ids()[0]})
     status = to_rich_status(error)

@@ -24,7 +24,7 @@ from dockyard.errors import (
     UnavailableError,
     get_retry_after,
 )
-from dockyard.grpc.errors import STATUS_CODES, STATUS_DETAILS_KEY, from_rpc_error, to_rich_status
+from dockyard.grpc.errors import STATUS_DETAILS_KEY, WIRE_KINDS, from_rpc_error, to_rich_status
 from tests.unit.edge.error_hierarchy_helpers import unmapped_errors
 
 EXPECTED_CODES = {
@@ -55,13 +55,11 @@ def bare_rpc_error(code: grpc.StatusCode, message: str = "", trailers: Sequence[
 
 
 def test_every_error_has_a_grpc_status_code() -> None:
-    assert unmapped_errors(DockyardError, STATUS_CODES) == set()
-    assert EXPECTED_CODES == STATUS_CODES
+    assert unmapped_errors(DockyardError, WIRE_KINDS) == set()
+    assert {error_class: kind.code for error_class, kind in WIRE_KINDS.items()} == EXPECTED_CODES
 
 
-@pytest.mark.parametrize(
-    "error_class", [error_class for error_class in STATUS_CODES if error_class is not DockyardError]
-)
+@pytest.mark.parametrize("error_class", [error_class for error_class in WIRE_KINDS if error_class is not DockyardError])
 def test_error_round_trips_through_grpc_status(error_class: type[DockyardError]) -> None:
     error = error_class("the card was declined", code="card-declined", details={"bank": "acme", "kind": "reserved key"})
     restored = from_rpc_error(rpc_error_from(to_rich_status(error)))
