@@ -5,7 +5,8 @@ from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
 
 import grpc
-from google.protobuf import any_pb2, duration_pb2
+from google.protobuf import any_pb2, duration
+from google.protobuf.any import pack
 from google.protobuf.message import DecodeError, Message
 from google.rpc import code_pb2, error_details_pb2, status_pb2
 
@@ -105,9 +106,7 @@ def to_rich_status(error: DockyardError) -> status_pb2.Status:
         error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata={**metadata, KIND_KEY: kind})
     ]
     if seconds := get_retry_after(error):
-        delay = duration_pb2.Duration()
-        delay.FromMilliseconds(ceil_ms(seconds))
-        details.append(error_details_pb2.RetryInfo(retry_delay=delay))
+        details.append(error_details_pb2.RetryInfo(retry_delay=duration.from_milliseconds(ceil_ms(seconds))))
     if isinstance(error, InvalidRequestError):
         fields = error.fields or {"": message}
         violations = [
@@ -115,17 +114,11 @@ def to_rich_status(error: DockyardError) -> status_pb2.Status:
             for path, rule in list(fields.items())[:VIOLATIONS_MAX]
         ]
         details.append(error_details_pb2.BadRequest(field_violations=violations))
-    return status_pb2.Status(code=code, message=message, details=[_pack(detail) for detail in details])
+    return status_pb2.Status(code=code, message=message, details=[pack(detail) for detail in details])
 
 
 def _truncate(text: str) -> str:
     return text.encode(errors="replace")[:ERROR_TEXT_BYTES_MAX].decode(errors="ignore")
-
-
-def _pack(message: Any) -> any_pb2.Any:
-    packed = any_pb2.Any()
-    packed.Pack(message)
-    return packed
 
 
 def from_rpc_error(error: grpc.aio.AioRpcError) -> DockyardError:
