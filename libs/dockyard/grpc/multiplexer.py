@@ -14,6 +14,7 @@ import grpc
 
 from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.grpc.errors import from_rpc_error
+from dockyard.v1.participant_pb2 import ExecuteRequest
 
 STREAM_POOL_SIZE = 2
 # An older stream accepts no new commands, so that load moves to new replicas and away from stopping ones.
@@ -67,14 +68,11 @@ class GrpcCommandMultiplexer:
     """A client that sends batches of commands over a pool of gRPC streams and matches results by sequence number.
 
     Args:
-        open_stream: Opens a bidirectional stream. Its responses must have the fields `results`, `sequences`,
-            `pending_sequences` (commands whose results come later) and `responded_at_unix_ms`.
-        request_type: The request message class, with the fields `commands` and `first_sequence`.
+        open_stream: Opens a bidirectional stream of `ExecuteRequest` and `ExecuteResponse` messages.
     """
 
-    def __init__(self, open_stream: StreamFactory, request_type: type) -> None:
+    def __init__(self, open_stream: StreamFactory) -> None:
         self._open_stream = open_stream
-        self._request_type = request_type
         self._streams: deque[_MultiplexedStream] = deque()
         self._retired: list[_MultiplexedStream] = []
 
@@ -124,9 +122,7 @@ class GrpcCommandMultiplexer:
             self._retired.append(self._streams.popleft())
             self._retired[-1].close()
         if len(self._streams) < STREAM_POOL_SIZE:
-            self._streams.appendleft(
-                _MultiplexedStream(self._open_stream(), self._request_type, now + STREAM_LIFETIME_SECONDS)
-            )
+            self._streams.appendleft(_MultiplexedStream(self._open_stream(), now + STREAM_LIFETIME_SECONDS))
         self._streams.rotate(-1)
         return self._streams[-1]
 
@@ -140,9 +136,8 @@ class _MultiplexedStream:
     It has its own reader and writer tasks, so that a cancelled caller does not close it for the others.
     """
 
-    def __init__(self, call: Any, request_type: type, expires_at: float) -> None:
+    def __init__(self, call: Any, expires_at: float) -> None:
         self._call = call
-        self._request_type = request_type
         self.expires_at = expires_at
         self.has_ended = False
         self._next_sequence = 1
@@ -173,7 +168,7 @@ class _MultiplexedStream:
         self._next_sequence += len(commands)
         self._pending.update((first + index, (batch, index)) for index in range(len(commands)))
         for part in split_by_size(commands):
-            self._unsent.append(self._request_type(commands=commands[part], first_sequence=first + part.start))
+            self._unsent.append(ExecuteRequest(commands=commands[part], first_sequence=first + part.start))
         self._wakeup.set()
         return first
 

@@ -253,9 +253,7 @@ class _CommandStreams:
         self._peer = peer
         self._clock = clock
         self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
-        self._action_stream, self._completion_stream = (
-            GrpcCommandMultiplexer(open_stream, participant_pb2.ExecuteRequest) for _ in range(2)
-        )
+        self._action_stream, self._completion_stream = (GrpcCommandMultiplexer(open_stream) for _ in range(2))
 
     async def send(self, commands: Sequence[participant_pb2.Command], timeout_seconds: float) -> Sequence[Any]:
         sent_at_ms = self._clock.unix_ms()

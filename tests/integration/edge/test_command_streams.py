@@ -84,9 +84,7 @@ async def peer(hotels: EchoParticipant) -> AsyncIterator[grpc.aio.Channel]:
 
 
 def make_multiplexer(peer: grpc.aio.Channel) -> GrpcCommandMultiplexer:
-    return GrpcCommandMultiplexer(
-        participant_pb2_grpc.ParticipantServiceStub(peer).Execute, participant_pb2.ExecuteRequest
-    )
+    return GrpcCommandMultiplexer(participant_pb2_grpc.ParticipantServiceStub(peer).Execute)
 
 
 def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
