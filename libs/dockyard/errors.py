@@ -32,9 +32,11 @@ import math
 from collections.abc import Mapping
 from datetime import timedelta
 from types import MappingProxyType
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 _NO_DETAILS: Mapping[str, str] = MappingProxyType({})
+
+E = TypeVar("E", bound=BaseException)
 
 
 class DockyardError(Exception):
@@ -308,3 +310,12 @@ def check_timeout(seconds: float | None) -> None:
     """Raise `ValueError` unless a handler's timeout is None or in the allowed range."""
     if seconds is not None and not 0 < seconds <= TIMEOUT_SECONDS_MAX:
         raise ValueError(f"timeout_seconds must be above 0 and at most {TIMEOUT_SECONDS_MAX:g}, not {seconds}")
+
+
+def find_error(error: BaseException, error_types: tuple[type[E], ...]) -> E | None:
+    """Return `error` or its first nested exception that is one of `error_types`, or None if none matches."""
+    if isinstance(error, error_types):
+        return error
+    if isinstance(error, BaseExceptionGroup):
+        return next((found for child in error.exceptions if (found := find_error(child, error_types))), None)
+    return None

@@ -9,7 +9,7 @@ from typing import Any, Self
 
 import grpc
 
-from dockyard.errors import DockyardError, InvalidRequestError, OverloadedError
+from dockyard.errors import DockyardError, InvalidRequestError, OverloadedError, find_error
 from dockyard.grpc.call_memory import CallMemory, ServicerContext
 from dockyard.grpc.validation import validate_message
 from dockyard.request.metadata import current_request
@@ -171,7 +171,7 @@ class GrpcStreamLimiter:
             async for response in responses:
                 await stream.write(response)
         except* DockyardError as errors:
-            error = _first_error(errors)
+            error = find_error(errors, (DockyardError,))
         except* grpc.aio.InternalError:
             is_client_gone = True
         finally:
@@ -224,11 +224,3 @@ class GrpcStreamLimiter:
             task.uncancel()
         finally:
             self._server_stream_tasks.discard(task)
-
-
-def _first_error(errors: BaseExceptionGroup[DockyardError]) -> DockyardError:
-    error: BaseException = errors
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    assert isinstance(error, DockyardError), "the group contains only DockyardError"
-    return error

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
 from dockyard.clock import Clock, fail_on_stray_cancellation, raise_if_cancelled, random_fraction
-from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.errors import InDoubtError, UnavailableError, find_error
 from dockyard.process import lag_registry, progress
 from dockyard.process.restart_policy import RestartPolicy
 from dockyard.telemetry import metrics
@@ -88,7 +88,7 @@ class SupervisedTask:
             # A library cancelled a future that the target awaited. Re-raising would end this task silently.
             return TaskExitedError(f"the background task was cancelled unexpectedly ({error})")
         except Exception as error:  # noqa: BLE001  (the task's outermost handler; the caller logs the error)
-            fatal_error = _find_error(error, self._fatal_errors)
+            fatal_error = find_error(error, self._fatal_errors)
             if fatal_error is not None:
                 raise fatal_error from None
             return error
@@ -131,15 +131,6 @@ def assign_task_names(tasks: Sequence[BackgroundTask]) -> Mapping[str, Backgroun
         counts[kind] += 1
         tasks_by_name[kind if counts[kind] == 1 else f"{kind} {counts[kind]}"] = target
     return tasks_by_name
-
-
-def _find_error(error: BaseException, error_types: tuple[type[Exception], ...]) -> BaseException | None:
-    """Return `error` or its first nested exception that is one of `error_types`, or None if none matches."""
-    if isinstance(error, error_types):
-        return error
-    if isinstance(error, BaseExceptionGroup):
-        return next((found for child in error.exceptions if (found := _find_error(child, error_types))), None)
-    return None
 
 
 async def retry_forever(
