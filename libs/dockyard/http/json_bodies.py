@@ -15,7 +15,6 @@ from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.auth.routes import get_service_app
-from dockyard.errors import InvalidRequestError
 from dockyard.http.matched_route import get_matched_route
 from dockyard.validation import PAGE_TOKEN
 
@@ -24,7 +23,6 @@ FEW_OBJECTS = 100
 # A float cannot represent every integer beyond this value (RFC 8259 §6).
 EXACT_INTEGER_LIMIT = 2**53
 
-MALFORMED_BODY = "malformed-body"
 # The key of the ASGI scope with the innermost `JsonLimitsMiddleware`, which is the one that checks the body.
 _CHECKER_KEY = "dockyard.json_checker"
 
@@ -82,12 +80,13 @@ def parse_json(body: bytes, limits: JsonLimits = DEFAULT_JSON_LIMITS) -> Any:
     """Parse a UTF-8 JSON request body strictly.
 
     Raises:
-        InvalidRequestError: If the body is malformed, too complex, or ambiguous under RFC 8259.
+        HTTPException: With status 400, if the body is malformed, too complex, or ambiguous under RFC 8259. FastAPI
+            would replace any other exception by a generic message.
     """
     try:
         return _parse_within_limits(body.decode(), limits)
     except ValueError as error:
-        raise InvalidRequestError(f"the body is not valid UTF-8 JSON: {error}", code=MALFORMED_BODY) from None
+        raise HTTPException(400, f"the body is not valid UTF-8 JSON: {error}") from None
 
 
 def _parse_within_limits(text: str | bytes, limits: JsonLimits) -> Any:
@@ -95,7 +94,7 @@ def _parse_within_limits(text: str | bytes, limits: JsonLimits) -> Any:
     try:
         value = json.loads(text, object_pairs_hook=hook.add, parse_constant=_reject_constant, parse_float=_parse_number)
     except RecursionError:
-        raise InvalidRequestError("the JSON body is nested too deeply", code=MALFORMED_BODY) from None
+        raise HTTPException(400, "the JSON body is nested too deeply") from None
     # Most bodies have too few characters and brackets to exceed either limit.
     if isinstance(text, bytes) or len(text) > limits.max_items or text.count("[") + text.count("{") > limits.max_depth:
         _check_items_and_depth(value, limits)
@@ -109,7 +108,7 @@ def _check_surrogates(value: Any) -> None:
     try:
         json.dumps(value, ensure_ascii=False).encode()
     except UnicodeEncodeError:
-        raise InvalidRequestError("a JSON string has a lone surrogate", code=MALFORMED_BODY) from None
+        raise HTTPException(400, "a JSON string has a lone surrogate") from None
 
 
 def _check_items_and_depth(value: Any, limits: JsonLimits) -> None:
@@ -125,8 +124,8 @@ def _check_items_and_depth(value: Any, limits: JsonLimits) -> None:
     raise _exceeded(f"the body must be nested at most {limits.max_depth} levels deep", "max_depth")
 
 
-def _exceeded(rule: str, limit: str) -> InvalidRequestError:
-    return InvalidRequestError(f"{rule} (see {limit} in the route's JsonLimits)", code=MALFORMED_BODY)
+def _exceeded(rule: str, limit: str) -> HTTPException:
+    return HTTPException(400, f"{rule} (see {limit} in the route's JsonLimits)")
 
 
 class _StrictJsonObjectHook:
@@ -147,7 +146,7 @@ class _StrictJsonObjectHook:
             raise _exceeded(rule, "max_keys")
         fields = dict(pairs)
         if len(fields) < len(pairs):
-            raise InvalidRequestError("a JSON object has the same field twice", code=MALFORMED_BODY)
+            raise HTTPException(400, "a JSON object has the same field twice")
         return fields
 
 
@@ -158,12 +157,12 @@ def _parse_number(text: str) -> float | int:
     """
     number = float(text)
     if math.isinf(number):
-        raise InvalidRequestError("a JSON number is beyond the range of a float", code=MALFORMED_BODY)
+        raise HTTPException(400, "a JSON number is beyond the range of a float")
     return int(number) if number.is_integer() and abs(number) < EXACT_INTEGER_LIMIT else number
 
 
 def _reject_constant(name: str) -> Any:
-    raise InvalidRequestError(f"{name} is not valid JSON", code=MALFORMED_BODY)
+    raise HTTPException(400, f"{name} is not valid JSON")
 
 
 def _find_limits(scope: Scope, body: bytes) -> JsonLimits:
@@ -226,12 +225,9 @@ class JsonLimitsMiddleware:
 
 
 def _check_body(scope: Scope, body: bytes) -> None:
-    try:
-        # The route reports a body that is not JSON, unless it can decode it, for example with gzip.
-        with suppress(ValueError):
-            _parse_within_limits(body, _find_limits(scope, body))
-    except InvalidRequestError as error:
-        raise HTTPException(400, error.message) from None
+    # The route reports a body that is not JSON, unless it can decode it, for example with gzip.
+    with suppress(ValueError):
+        _parse_within_limits(body, _find_limits(scope, body))
 
 
 class _StrictJsonRequest(Request):
@@ -239,11 +235,7 @@ class _StrictJsonRequest(Request):
 
     async def json(self) -> Any:
         body = await self.body()
-        try:
-            return parse_json(body, _find_limits(self.scope, body))
-        except InvalidRequestError as error:
-            # FastAPI replaces any other exception by a generic message.
-            raise HTTPException(400, error.message) from None
+        return parse_json(body, _find_limits(self.scope, body))
 
 
 class StrictJsonRoute(APIRoute):

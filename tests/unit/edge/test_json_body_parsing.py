@@ -3,8 +3,8 @@
 import json
 
 import pytest
+from fastapi import HTTPException
 
-from dockyard.errors import InvalidRequestError
 from dockyard.http.json_bodies import parse_json
 from shop.request_limits import JSON_LIMITS
 
@@ -28,9 +28,9 @@ INVALID_BODIES = {
 
 @pytest.mark.parametrize("body", INVALID_BODIES.values(), ids=INVALID_BODIES)
 def test_malformed_or_ambiguous_json_is_rejected(body: bytes) -> None:
-    with pytest.raises(InvalidRequestError) as raised:
+    with pytest.raises(HTTPException) as raised:
         parse_json(body, JSON_LIMITS)
-    assert raised.value.code == "malformed-body"
+    assert raised.value.status_code == 400
 
 
 def test_valid_json_is_parsed() -> None:
