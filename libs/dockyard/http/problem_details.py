@@ -178,17 +178,15 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
     field_errors = list({tuple(item["loc"]): item for item in error.errors()[:FIELD_PROBLEMS_MAX]}.values())
     problems = [FieldProblem(pointer=_json_pointer(item["loc"]), detail=str(item["msg"])) for item in field_errors]
     key_error = next((item for item in field_errors if tuple(item["loc"]) == ("header", IDEMPOTENCY_KEY)), None)
-    if key_error is not None:
-        missing = key_error["type"] == "missing"
-        status, code = 400, "idempotency-key-missing" if missing else "idempotency-key-invalid"
-        detail = (
-            f"this request needs an {IDEMPOTENCY_KEY} header"
-            if missing
-            else f"{IDEMPOTENCY_KEY} must be 1 to 255 visible characters"
-        )
-    else:
+    if key_error is None:
         status, code = 422, "invalid-request"
         detail = "; ".join(f"{problem.pointer}: {problem.detail}" for problem in problems[:3])
+    elif key_error["type"] == "missing":
+        status, code = 400, "idempotency-key-missing"
+        detail = f"this request needs an {IDEMPOTENCY_KEY} header"
+    else:
+        status, code = 400, "idempotency-key-invalid"
+        detail = f"{IDEMPOTENCY_KEY} must be 1 to 255 visible characters"
     return problem_response(status, code, detail, request.scope, errors=problems)
 
 
@@ -222,17 +220,13 @@ def _allowed_methods(request: Request, reported: Sequence[str]) -> list[str]:
 
     Starlette reports only the methods of the first matching route.
     """
-    scope = dict(request.scope)
-    routed = {
-        method
-        for method in HTTP_METHODS
-        if method in reported
-        or any(route.matches({**scope, "method": method})[0] is Match.FULL for route in request.app.routes)
-    }
-    # Every path supports OPTIONS, and every path with GET supports HEAD.
-    return [
-        method for method in HTTP_METHODS if method in routed | {"OPTIONS"} or (method == "HEAD" and "GET" in routed)
-    ]
+    allowed = {*reported, "OPTIONS"}  # Every path supports OPTIONS, and every path with GET supports HEAD.
+    for method in HTTP_METHODS:
+        if any(route.matches({**request.scope, "method": method})[0] is Match.FULL for route in request.app.routes):
+            allowed.add(method)
+    if "GET" in allowed:
+        allowed.add("HEAD")
+    return [method for method in HTTP_METHODS if method in allowed]
 
 
 def _json_pointer(location: Sequence[str | int]) -> str:
