@@ -104,9 +104,7 @@ def create_app(
     return app
 
 
-def create_admin_app(
-    service: str, readiness_checks: Sequence[ReadinessCheck] = (), routers: Iterable[APIRouter] = ()
-) -> FastAPI:
+def create_admin_app(service: str, readiness_checks: Sequence[ReadinessCheck] = ()) -> FastAPI:
     """Create a service's admin FastAPI application, which serves operator routes, health checks and `/metrics`.
 
     Admin requests have critical priority by default, so their outgoing calls bypass circuit breakers and bulkheads.
@@ -114,7 +112,7 @@ def create_admin_app(
     """
     links = {**LINKS, "metrics": ("/metrics", "Prometheus metrics")}
     description = f"The admin API of the {service} service, for operators."
-    routers = [*routers, _health_router(readiness_checks), _metrics_router()]
+    routers = [_health_router(readiness_checks), _metrics_router()]
     options = {"max_body_size": SMALL_BODY_BYTES, "redirect_slashes": False}
     return _build_app(service, description, links, routers, Priority.CRITICAL, options)
 

@@ -105,7 +105,9 @@ async def test_headers_set_a_read_deadline_and_can_only_lower_priority(
 async def test_admin_requests_have_critical_priority() -> None:
     service = GatedSampleService()
     service.release.set()
-    async with serve_http(create_admin_app("quay", routers=[service.router()])) as client:
+    app = create_admin_app("quay")
+    app.include_router(service.router())
+    async with serve_http(app) as client:
         assert (await client.get("/v1/ships/Mary")).is_success
     assert service.requests["Mary"].priority is Priority.CRITICAL
 
