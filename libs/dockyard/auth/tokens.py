@@ -3,10 +3,10 @@
 import hashlib
 import math
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any
 
 from joserfc import jws, jwt
 from joserfc.errors import ClaimError, ExpiredTokenError, JoseError
@@ -43,34 +43,12 @@ log = get_logger(__name__)
 FindKey = Callable[[str], Awaitable[Key | None]]
 
 
-@dataclass(frozen=True, slots=True)
-class TokenPolicy:
-    """The requirements for a token. The `AUTH_*` settings of the same names describe the attributes."""
-
-    issuer: str
-    audiences: Collection[str]
-    algorithms: Collection[str]
-    token_types: Collection[str]
-    subject_claim: str = "sub"
-    scope_claim: str = "scope"
-    audience_claim: str = "aud"
-
-    @classmethod
-    def from_settings(cls, settings: AuthSettings) -> Self:
-        """Return the policy for the issuer in the settings."""
-        return cls(
-            settings.auth_issuer,
-            split_list(settings.auth_audience),
-            split_list(settings.auth_algorithms),
-            split_list(settings.auth_token_types),
-            settings.auth_subject_claim,
-            settings.auth_scope_claim,
-            settings.auth_audience_claim,
-        )
-
-
-DEVELOPMENT_POLICY = TokenPolicy(
-    development.ISSUER, [development.AUDIENCE], [development.ALGORITHM], [development.TOKEN_TYPE]
+# Built without validation, because this issuer is no URL, and without the environment, which must not relax it.
+DEVELOPMENT_SETTINGS = AuthSettings.model_construct(
+    auth_issuer=development.ISSUER,
+    auth_audience=development.AUDIENCE,
+    auth_algorithms=development.ALGORITHM,
+    auth_token_types=development.TOKEN_TYPE,
 )
 
 
@@ -89,19 +67,20 @@ class TokenVerifier:
     token that a full check would reject. See ADR 28.
     """
 
-    def __init__(self, policy: TokenPolicy, find_key: FindKey, clock: Clock) -> None:
-        self._policy = policy
+    def __init__(self, settings: AuthSettings, find_key: FindKey, clock: Clock) -> None:
+        self._settings = settings
+        self._algorithms = split_list(settings.auth_algorithms)
         self._find_key = find_key
         self._clock = clock
         self._cache: OrderedDict[bytes, _VerifiedToken] = OrderedDict()
         self._refusal_logged_at: dict[str, float] = {}
-        self._token_types = {_normalise_type(name) for name in policy.token_types}
+        self._token_types = {_normalise_type(name) for name in split_list(settings.auth_token_types)}
         # Providers add headers of their own. Unknown headers that are marked as critical are still rejected.
-        self._registry = jws.JWSRegistry(algorithms=policy.algorithms, strict_check_header=False)
+        self._registry = jws.JWSRegistry(algorithms=self._algorithms, strict_check_header=False)
         self._claims = jwt.JWTClaimsRegistry(
             now=lambda: clock.unix_ms() // 1000,
             leeway=LEEWAY_SECONDS,
-            iss={"essential": True, "value": policy.issuer},
+            iss={"essential": True, "value": settings.auth_issuer},
             exp={"essential": True},
         )
 
@@ -138,34 +117,34 @@ class TokenVerifier:
         self._check_audience(claims)
         if token_type != ACCESS_TOKEN_TYPE and _has_other_use(claims):
             raise _invalid("is not an access token")
-        subject = _find_claim(claims, self._policy.subject_claim)
+        subject = _find_claim(claims, self._settings.auth_subject_claim)
         if not isinstance(subject, str) or not SUBJECT.is_valid(subject):
-            problem = f"has no valid subject in the claim `{self._policy.subject_claim}`"
+            problem = f"has no valid subject in the claim `{self._settings.auth_subject_claim}`"
             raise self._refuse(problem, "AUTH_SUBJECT_CLAIM")
-        caller = Caller(subject, _parse_scopes(_find_claim(claims, self._policy.scope_claim)))
+        caller = Caller(subject, _parse_scopes(_find_claim(claims, self._settings.auth_scope_claim)))
         return _VerifiedToken(caller, claims["exp"], key_id, key)
 
     def _check_header(self, token: str) -> tuple[str, str]:
         """Check the algorithm and the type before any key is fetched, and return the key's id and the type."""
         with _rejecting("is not a JWT"):
             header = dict(jws.extract_compact(token.encode(), registry=self._registry).headers())
-        if str(header.get("alg")) not in self._policy.algorithms:
-            raise self._refuse(f"must be signed with one of {', '.join(self._policy.algorithms)}", "AUTH_ALGORITHMS")
+        if str(header.get("alg")) not in self._algorithms:
+            raise self._refuse(f"must be signed with one of {', '.join(self._algorithms)}", "AUTH_ALGORITHMS")
         token_type = _normalise_type(str(header.get("typ", NO_TYPE)))
         if token_type not in self._token_types:
-            problem = f"must have the `typ` {' or '.join(self._policy.token_types)}"
+            problem = f"must have the `typ` {' or '.join(split_list(self._settings.auth_token_types))}"
             raise self._refuse(problem + (f", but has {NO_TYPE}" if token_type == NO_TYPE else ""), "AUTH_TOKEN_TYPES")
         return str(header.get("kid")), token_type
 
     def _check_audience(self, claims: Mapping[str, Any]) -> None:
-        name = self._policy.audience_claim
+        name = self._settings.auth_audience_claim
         if name not in claims:
             raise self._refuse(f"has no `{name}` claim", "AUTH_AUDIENCE_CLAIM")
         # Such a token is an ID token, or an access token that the client has requested for another API.
         if name != "aud" and "aud" in claims:
             raise self._refuse(f"has an `aud` claim, so its `{name}` does not count", "AUTH_AUDIENCE_CLAIM")
         named = claims[name] if isinstance(claims[name], list) else [claims[name]]
-        if not any(audience in named for audience in self._policy.audiences):
+        if not any(audience in named for audience in split_list(self._settings.auth_audience)):
             raise self._refuse(f"has a wrong `{name}` claim", "AUTH_AUDIENCE")
 
     def _refuse(self, problem: str, setting: str) -> UnauthenticatedError:
@@ -205,7 +184,7 @@ async def open_verifier(
         return
     async with open_issuer_keys(settings, clock) as keys:
         add_task(keys.run)
-        yield TokenVerifier(TokenPolicy.from_settings(settings), keys.get, clock)
+        yield TokenVerifier(settings, keys.get, clock)
 
 
 def require_issuer(settings: AuthSettings) -> None:
@@ -224,7 +203,7 @@ def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier
     async def find_key(key_id: str) -> Key | None:
         return keys.get(key_id)
 
-    return TokenVerifier(DEVELOPMENT_POLICY, find_key, clock)
+    return TokenVerifier(DEVELOPMENT_SETTINGS, find_key, clock)
 
 
 @contextmanager

@@ -7,7 +7,7 @@ import pytest
 from joserfc import jws
 from joserfc.jwk import ECKey, Key
 
-from dockyard.auth.tokens import TokenPolicy, TokenVerifier
+from dockyard.auth.tokens import TokenVerifier
 from dockyard.errors import UnauthenticatedError
 from dockyard.settings import AuthSettings
 from tests.fakes.manual_clock import ManualClock
@@ -26,8 +26,7 @@ def create_verifier(settings: dict[str, Any], clock: ManualClock | None = None) 
     async def find_key(key_id: str) -> Key:
         return KEY
 
-    policy = TokenPolicy.from_settings(AuthSettings(auth_issuer=ISSUER, **settings))
-    return TokenVerifier(policy, find_key, clock or ManualClock())
+    return TokenVerifier(AuthSettings(auth_issuer=ISSUER, **settings), find_key, clock or ManualClock())
 
 
 @pytest.mark.parametrize(

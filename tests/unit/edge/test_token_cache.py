@@ -4,10 +4,12 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey, Key
 
-from dockyard.auth.tokens import LEEWAY_SECONDS, TokenPolicy, TokenVerifier
+from dockyard.auth.tokens import LEEWAY_SECONDS, TokenVerifier
 from dockyard.errors import UnauthenticatedError
+from dockyard.settings import AuthSettings
 from tests.fakes.manual_clock import ManualClock
 
+ISSUER = "https://id.example"
 LIFETIME_SECONDS = 60
 
 
@@ -17,9 +19,9 @@ class VerifierHarness:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.keys: dict[str, Key] = {"first": ECKey.generate_key("P-256")}
-        policy = TokenPolicy("issuer", ["quay"], ["ES256"], ["at+jwt"])
-        self.verify = TokenVerifier(policy, self._find_key, self.clock).verify
-        claims = {"iss": "issuer", "aud": "quay", "sub": "ada", "exp": self.clock.unix_ms() // 1000 + LIFETIME_SECONDS}
+        settings = AuthSettings(auth_issuer=ISSUER, auth_audience="quay", auth_algorithms="ES256")
+        self.verify = TokenVerifier(settings, self._find_key, self.clock).verify
+        claims = {"iss": ISSUER, "aud": "quay", "sub": "ada", "exp": self.clock.unix_ms() // 1000 + LIFETIME_SECONDS}
         self.token = jwt.encode({"alg": "ES256", "typ": "at+jwt", "kid": "first"}, claims, self.keys["first"])
 
     async def _find_key(self, key_id: str) -> Key | None:
