@@ -1,10 +1,12 @@
 """The decorators with which a gRPC method declares an access rule."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from google.protobuf import descriptor_pool
+
+from dockyard.errors import StartupError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -73,17 +75,23 @@ def read_rules(service_name: str, servicer: object) -> Mapping[str, AccessRule]:
     return {f"{service_name}/{method.name}": _get_rule(getattr(servicer, method.name)) for method in methods}
 
 
-def find_undeclared_methods(rules: Mapping[str, AccessRule]) -> Iterator[str]:
-    """Yield the name of each method that allows no caller."""
-    return (name for name, rule in rules.items() if rule == AccessRule())
+def check_rules(rules: Mapping[str, AccessRule]) -> None:
+    """Raise `StartupError` if a method has no access rule, or streams without a token."""
+    if methods := [name for name, rule in rules.items() if rule == AccessRule()]:
+        raise StartupError(
+            f"there is no access rule for {', '.join(methods)}:"
+            " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
+        )
+    if methods := [name for name, rule in rules.items() if rule.anyone and _is_streaming(name)]:
+        raise StartupError(
+            f"an anonymous client could exhaust the memory through the streams of {', '.join(methods)}:"
+            " replace `@allow_anyone` with `@allow_users()`, or use a unary method"
+        )
 
 
-def find_anonymous_streams(rules: Mapping[str, AccessRule]) -> Iterator[str]:
-    """Yield the name of each streaming method that needs no token."""
-    for name, rule in rules.items():
-        method = descriptor_pool.Default().FindMethodByName(name.replace("/", "."))
-        if rule.anyone and (method.client_streaming or method.server_streaming):
-            yield name
+def _is_streaming(name: str) -> bool:
+    method = descriptor_pool.Default().FindMethodByName(name.replace("/", "."))
+    return bool(method.client_streaming or method.server_streaming)
 
 
 def _get_rule(method: object) -> AccessRule:

@@ -10,11 +10,10 @@ from fastapi import APIRouter, FastAPI
 
 from dockyard.auth.declarations import has_only_own_authentication, require_access_rules
 from dockyard.auth.grpc_guards import ServicerContext, authorise_client, authorise_service
-from dockyard.auth.grpc_rules import AccessRule, find_anonymous_streams, find_undeclared_methods, read_rules
+from dockyard.auth.grpc_rules import AccessRule, check_rules, read_rules
 from dockyard.auth.tokens import TokenVerifier, open_verifier, require_issuer
 from dockyard.commands.command_handler import is_request_recorded
 from dockyard.context.framework_context import FrameworkContext
-from dockyard.errors import StartupError
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Authoriser, ServerWithHealth, create_server
 from dockyard.grpc.standard_services import HEALTH_WATCH, REFLECTION_METHODS
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
@@ -93,7 +92,7 @@ class ServiceApis:
         grpc_apis = context.get(self.create_grpc_apis)
         if grpc_apis.allows_users or not (is_embedded or has_only_own_authentication(self.app)):
             require_issuer(context.settings)
-        grpc_apis.check_rules()
+        check_rules(grpc_apis.declared_rules)
 
     def create_components(self, context: FrameworkContext) -> ServiceComponents:
         """Return the servers and tasks of a service that listens on its ports."""
@@ -152,26 +151,13 @@ class GrpcApis:
         self._rate_limit = rate_limit
         self._servicers = {item: item.create() for item in declared}
         self._rules = {item: read_rules(item.name, servicer) for item, servicer in self._servicers.items()}
-        self._declared_rules = {name: rule for rules in self._rules.values() for name, rule in rules.items()}
-        self._all_rules = self._declared_rules | STANDARD_STREAM_RULES
-
-    def check_rules(self) -> None:
-        """Raise `StartupError` if a method has no access rule, or streams without a token."""
-        if methods := [*find_undeclared_methods(self._declared_rules)]:
-            raise StartupError(
-                f"there is no access rule for {', '.join(methods)}:"
-                " add the decorator `@allow_users(...)`, `@allow_services` or `@allow_anyone` from dockyard.auth"
-            )
-        if methods := [*find_anonymous_streams(self._declared_rules)]:
-            raise StartupError(
-                f"an anonymous client could exhaust the memory through the streams of {', '.join(methods)}:"
-                " replace `@allow_anyone` with `@allow_users()`, or use a unary method"
-            )
+        self.declared_rules = {name: rule for rules in self._rules.values() for name, rule in rules.items()}
+        self._all_rules = self.declared_rules | STANDARD_STREAM_RULES
 
     @property
     def allows_users(self) -> bool:
         """True if a method admits users with a token."""
-        return any(rule.user_scopes is not None for rule in self._declared_rules.values())
+        return any(rule.user_scopes is not None for rule in self.declared_rules.values())
 
     def create_public_server(self) -> ServerWithHealth:
         """Create the server of the public port, which authenticates users."""
