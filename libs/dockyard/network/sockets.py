@@ -144,20 +144,16 @@ class GrpcServerConnectionOptions:
     breakpoint_seconds: float = 0.0
     memory_bytes: int = DEFAULT_REQUEST_MEMORY_MIB * MIB
 
-    @classmethod
-    def from_shutdown_delay(cls, shutdown_delay_seconds: float, *, reuse_port: bool) -> "GrpcServerConnectionOptions":
-        """Choose a maximum connection age at which all gRPC connections close within the shutdown delay.
 
-        A server that stops while a call arrives returns CANCELLED, which clients do not retry (grpc/grpc#41785). If the
-        delay is too short for the minimum age, the default age is used.
-        """
-        seconds = (shutdown_delay_seconds - GOAWAY_MARGIN_SECONDS) / JITTER_FACTOR
-        return cls(
-            min(seconds, CONNECTION_AGE_SECONDS_MAX)
-            if seconds >= CONNECTION_AGE_SECONDS_MIN
-            else CONNECTION_AGE_SECONDS_MAX,
-            reuse_port,
-        )
+def choose_connection_age(shutdown_delay_seconds: float) -> float:
+    """Return a maximum connection age, in seconds, at which all gRPC connections close within the shutdown delay.
+
+    A server that stops while a call arrives returns CANCELLED, which clients do not retry (grpc/grpc#41785). If the
+    delay is too short for the minimum age, the default age is used.
+    """
+    seconds = (shutdown_delay_seconds - GOAWAY_MARGIN_SECONDS) / JITTER_FACTOR
+    is_allowed = CONNECTION_AGE_SECONDS_MIN <= seconds <= CONNECTION_AGE_SECONDS_MAX
+    return seconds if is_allowed else CONNECTION_AGE_SECONDS_MAX
 
 
 def server_credentials(certificates: CertificateStore) -> grpc.ServerCredentials:

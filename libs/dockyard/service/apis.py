@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -18,7 +18,7 @@ from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX, Aut
 from dockyard.grpc.standard_services import HEALTH_WATCH, REFLECTION_METHODS
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
 from dockyard.http.json_bodies import JsonLimits, StrictJsonRoute
-from dockyard.network.sockets import GrpcServerConnectionOptions
+from dockyard.network.sockets import GrpcServerConnectionOptions, choose_connection_age
 from dockyard.request.caller import Caller
 from dockyard.request.memory_budget import MIB
 from dockyard.resilience.admission_http import count_by_default
@@ -188,10 +188,9 @@ class GrpcApis:
             return None if is_open else await authorise(method, context)
 
         settings = self._settings
-        options = replace(
-            GrpcServerConnectionOptions.from_shutdown_delay(
-                settings.shutdown_delay_seconds, reuse_port=settings.reuse_port
-            ),
+        options = GrpcServerConnectionOptions(
+            max_age_seconds=choose_connection_age(settings.shutdown_delay_seconds),
+            reuse_port=settings.reuse_port,
             breakpoint_seconds=settings.breakpoint_seconds,
             memory_bytes=settings.request_memory_mib * MIB,
         )

@@ -33,7 +33,12 @@ from dockyard.grpc.client import call_unary, create_channel
 from dockyard.grpc.errors import from_rpc_error
 from dockyard.grpc.server import MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from dockyard.grpc.stream_limits import STREAMS_MAX
-from dockyard.network.sockets import CONNECTION_AGE_SECONDS_MAX, GrpcServerConnectionOptions, stop_listening
+from dockyard.network.sockets import (
+    CONNECTION_AGE_SECONDS_MAX,
+    GrpcServerConnectionOptions,
+    choose_connection_age,
+    stop_listening,
+)
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import current_traceparent, save_context
@@ -285,7 +290,7 @@ async def test_calls_are_balanced_across_replicas(inventory: FakeInventoryServic
 async def test_port_handover_loses_no_call(inventory: FakeInventoryServicer) -> None:
     other, connections = (
         FakeInventoryServicer("other"),
-        GrpcServerConnectionOptions.from_shutdown_delay(2.0, reuse_port=True),
+        GrpcServerConnectionOptions(choose_connection_age(2.0), reuse_port=True),
     )
     async with serve_grpc(SERVICE, inventory.add_to, connections) as (address, _):
         peers = [grpc.aio.insecure_channel(address, [("grpc.use_local_subchannel_pool", 1)]) for _ in range(5)]
