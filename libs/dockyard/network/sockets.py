@@ -100,13 +100,12 @@ def bind_grpc(server: grpc.aio.Server, host: str, port: int, certificates: Certi
     address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     try:
         if certificates is None:
-            bound = server.add_insecure_port(address)
+            server.add_insecure_port(address)
         else:
-            bound = server.add_secure_port(address, server_credentials(certificates))
+            server.add_secure_port(address, server_credentials(certificates))
     except RuntimeError:
-        bound = 0
-    if bound == 0:
-        raise StartupError(f"port {port} on {host} is not free; stop the process that uses it or choose another")
+        message = f"port {port} on {host} is not free; stop the process that uses it or choose another"
+        raise StartupError(message) from None
 
 
 def stop_listening(port: int) -> None:
