@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
@@ -19,7 +19,7 @@ _monotonic = SystemClock().monotonic
 
 
 class GrpcServiceClient:
-    """A gRPC client for one service, with its channel, retry policy and circuit breaker. Closes the channel on exit.
+    """A gRPC client for one service, with its channel, retry policy and circuit breaker.
 
     Args:
         name: The service's name in errors and metrics.
@@ -35,12 +35,6 @@ class GrpcServiceClient:
         self.name = name
         self.policy = policy or CallPolicy(name)
         self._channel = grpc_channel
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self._channel.close()
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
