@@ -7,7 +7,7 @@ its background tasks, and the admin and gRPC ports, which all of the server's wo
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Annotated, Any, TypeVar
@@ -21,6 +21,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from dockyard.auth.declarations import find_mounted_apps, iter_endpoints
 from dockyard.auth.routes import APP_KEY, authenticate, record_callers_of_overrides
 from dockyard.auth.tokens import require_issuer
+from dockyard.clock import wait_for_event
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError
 from dockyard.http.app import require_owned_keys
@@ -160,9 +161,7 @@ class _ProblemMiddleware:
 async def wait_for_lease(membership: ClusterMembership) -> None:
     """Wait briefly until a coordinator has joined its cluster. A saga that starts earlier waits for that."""
     if not membership.token:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(LEASE_WAIT_SECONDS_MAX):
-                await membership.changed.wait()
+        await wait_for_event(membership.changed, LEASE_WAIT_SECONDS_MAX)
 
 
 class _AdminServer(HttpServer):

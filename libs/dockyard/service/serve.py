@@ -13,15 +13,13 @@ import os
 import resource
 import socket
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
-import grpc
 import uvloop
 from fastapi import FastAPI
 from opentelemetry import trace
@@ -29,6 +27,7 @@ from sqlalchemy import MetaData
 
 from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError, StartupError
+from dockyard.grpc.server import ServerWithHealth
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.network.certificates import get_certificate_store
 from dockyard.network.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
@@ -74,8 +73,6 @@ S = TypeVar("S", bound=ServiceSettings)
 
 # Completes when shutdown begins. The result says whether to apply the shutdown delay; an exception is a fatal error.
 ShutdownFuture = asyncio.Future[bool]
-# A server, and the function that sets its health status.
-GrpcServer = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,8 +91,8 @@ class ServiceComponents:
 
     app: FastAPI
     admin_app: FastAPI
-    grpc: GrpcServer | None = None
-    internal_grpc: GrpcServer | None = None
+    grpc: ServerWithHealth | None = None
+    internal_grpc: ServerWithHealth | None = None
     background_tasks: Sequence[BackgroundTask] = ()
     shutdown_hooks: Sequence[Callable[[], None]] = ()
     drain: Sequence[Callable[[], Awaitable[None]]] = ()
@@ -151,9 +148,9 @@ def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
             case ["migrate"]:
                 settings = load_migration_settings(service.settings)
                 configure_logging(service.name, "INFO")
-                return _run(service.name, lambda: migrate_service(service, settings, settings.database_owner_url))
+                return _run(service.name, migrate_service(service, settings, settings.database_owner_url))
             case ["revision", message]:
-                return _run(service.name, lambda: _write_revision(service, message))
+                return _run(service.name, _write_revision(service, message))
     except (InvalidSettingsError, TracingConfigError) as error:
         return _report_error(f"{service.name}: {error}", EXIT_SETTINGS)
     return _report_error(f"usage: python -m dockyard {service.name} [migrate | revision MESSAGE]", EXIT_SETTINGS)
@@ -179,7 +176,7 @@ def _start(service: ServiceDefinition[S]) -> int:
     handover_seconds = HANDOVER_DELAY_SECONDS if settings.reuse_port else 0
     watchdog = ShutdownWatchdog(handover_seconds + settings.shutdown_delay_seconds, settings.drain_seconds)
     try:
-        return _run(service.name, lambda: _serve(service, settings, watchdog))
+        return _run(service.name, _serve(service, settings, watchdog))
     finally:
         tracer_provider.shutdown()
 
@@ -192,12 +189,9 @@ async def migrate_service(service: ServiceDefinition[S], settings: DatabaseSetti
     await migrate(settings.database_url, service.migrations, owner_url=owner_url, service=service.name)
 
 
-def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:
-    async def run() -> None:
-        await work()
-
+def _run(name: str, work: Coroutine[Any, Any, None]) -> int:
     try:
-        uvloop.run(run())
+        uvloop.run(work)
     except StartupError as error:
         return _report_error(f"{name} cannot start: {error}", EXIT_ENVIRONMENT)
     except DockyardError as error:
@@ -270,12 +264,11 @@ async def run_components(
     """
     grpc_servers = await _start_grpc_servers(settings, components)
 
-    async def set_serving(is_serving: bool) -> None:
+    async def report_not_serving() -> None:
         for _, set_health in grpc_servers:
-            await set_health(is_serving)
+            await set_health(False)
 
     async with open_task_group() as group:
-        await set_serving(True)
         for server in servers:
             await server.start(group)
         tasks = [
@@ -285,7 +278,7 @@ async def run_components(
         for server in servers:
             await server.wait_until_started()
         try:
-            yield partial(set_serving, False)
+            yield report_not_serving
         finally:
             for hook in components.shutdown_hooks:
                 hook()
@@ -379,7 +372,7 @@ async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.s
         stop_listening(port)
 
 
-async def _start_grpc_servers(settings: ServiceSettings, components: ServiceComponents) -> Sequence[GrpcServer]:
+async def _start_grpc_servers(settings: ServiceSettings, components: ServiceComponents) -> Sequence[ServerWithHealth]:
     """Bind and start each of the service's gRPC servers that has a port configured, and return those servers."""
     started = []
     for grpc_server, port in (
