@@ -189,7 +189,7 @@ async def test_stranded_sagas_are_reported_until_a_replica_that_declares_them_jo
         trip_ids = [await stopped.start() for _ in range(20)]
 
     async def are_reported() -> bool:
-        return REGISTRY.get_sample_value(names.METRIC_SAGAS_STRANDED) == len(trip_ids)
+        return REGISTRY.get_sample_value("dockyard_sagas_stranded") == len(trip_ids)
 
     async with Release(V1).running(settings) as old:
         await until(are_reported)

@@ -31,7 +31,7 @@ from dockyard.saga.command_batches import create_command_batcher
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
-from dockyard.telemetry import metrics, names
+from dockyard.telemetry import metrics
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from lab.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
@@ -251,7 +251,7 @@ async def test_clock_skew_is_measured_and_does_not_affect_commands() -> None:
     ahead = EchoParticipant(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
     async with serve_grpc(PARTICIPANT_SERVICE, ahead.add_to) as (_, peer):
         assert await execute(make_participant(peer), "a") == {"text": "a"}
-    skew = metrics.REGISTRY.get_sample_value(names.METRIC_CLOCK_SKEW_SECONDS, {"peer": "hotels"})
+    skew = metrics.REGISTRY.get_sample_value("dockyard_clock_skew_seconds", {"peer": "hotels"})
     assert skew == pytest.approx(600, abs=WAIT_TIMEOUT_SECONDS)
 
 

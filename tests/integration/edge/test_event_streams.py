@@ -12,7 +12,6 @@ from prometheus_client import REGISTRY
 
 from dockyard.clock import SystemClock
 from dockyard.http.app import create_app
-from dockyard.telemetry import names
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -57,5 +56,5 @@ async def test_a_client_that_never_reads_is_dropped_and_its_wait_is_not_latency(
 
     assert [record.message for record in caplog.records if record.exc_info] == []
     labels = {"method": "GET", "route": "/unread"}
-    recorded = REGISTRY.get_sample_value(f"{names.METRIC_HTTP_DURATION_SECONDS}_sum", labels)
+    recorded = REGISTRY.get_sample_value("dockyard_http_request_duration_seconds_sum", labels)
     assert recorded and recorded <= seconds_until_headers

@@ -513,7 +513,7 @@ async def test_metric_label_cardinality_is_bounded(client: httpx.AsyncClient, ad
     response = await admin_client.get("/metrics")
     assert labels(response.text) - before <= {label for label in labels(response.text) if 'route="/metrics"' in label}
     assert (
-        f'{names.METRIC_HTTP_DURATION_SECONDS}_bucket{{le="+Inf",method="GET",route="/v1/berths/{{number}}"}}'
+        'dockyard_http_request_duration_seconds_bucket{le="+Inf",method="GET",route="/v1/berths/{number}"}'
         in response.text
     )
     assert response.headers["content-type"].startswith("text/plain; version=0.0.4")

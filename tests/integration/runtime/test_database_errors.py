@@ -17,7 +17,7 @@ from dockyard.db import database as databases
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, OverloadedError, UnavailableError
-from dockyard.telemetry import metrics, names
+from dockyard.telemetry import metrics
 from lab.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
@@ -87,7 +87,7 @@ async def test_autocommit_write_is_in_doubt_only_after_it_was_sent(database: Dat
 
 async def test_connections_in_use_are_measured(database: Database) -> None:
     def connections_in_use() -> float | None:
-        return metrics.REGISTRY.get_sample_value(names.METRIC_DATABASE_CONNECTIONS, {"pool": "ordinary"})
+        return metrics.REGISTRY.get_sample_value("dockyard_database_connections", {"pool": "ordinary"})
 
     assert connections_in_use() == 0
     async with database.read():

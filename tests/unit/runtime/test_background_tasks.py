@@ -14,7 +14,7 @@ from dockyard.errors import UnavailableError
 from dockyard.process import lag_registry
 from dockyard.process.background_tasks import SupervisedTask, assign_task_names, retry_forever
 from dockyard.process.restart_policy import RestartPolicy
-from dockyard.telemetry import metrics, names
+from dockyard.telemetry import metrics
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -127,7 +127,7 @@ async def test_fatal_error_is_raised(failure: Exception) -> None:
 async def test_crash_looping_task_is_reported_as_stalled_until_stable(caplog: pytest.LogCaptureFixture) -> None:
     worker, clock = FlakyWorker(*[OSError("disk failure")] * 40), ManualClock()
     labels = {"task": "flaky-worker"}
-    before = metrics.REGISTRY.get_sample_value(f"{names.METRIC_BACKGROUND_TASK_RESTARTS}_total", labels) or 0.0
+    before = metrics.REGISTRY.get_sample_value("dockyard_background_task_restarts_total", labels) or 0.0
     with caplog.at_level(logging.ERROR):
         async with supervised(worker, clock):
             await advance_until(clock, lambda: worker.starts == 40)
@@ -135,7 +135,7 @@ async def test_crash_looping_task_is_reported_as_stalled_until_stable(caplog: py
             await advance_until(clock, lambda: worker.starts == 41)
             clock.advance(2 * POLICY.stable_seconds)
             assert "task flaky-worker" not in lag_registry.stalled_components()
-    assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_BACKGROUND_TASK_RESTARTS}_total", labels) == before + 40
+    assert metrics.REGISTRY.get_sample_value("dockyard_background_task_restarts_total", labels) == before + 40
     counts = [vars(record)["count"] for record in caplog.records]
     assert counts == [1, 2, 4, 8, 16, 32], "a failure is logged only when the count is a power of two"
 

@@ -41,7 +41,7 @@ async def test_stuck_loop_fails_readiness_and_shows_in_the_metric(clock: ManualC
         clock.advance(progress.ROUND_SECONDS_MAX + 5)
         response = await get_readiness()
         labels = {"worker": "consuming hotels-trips"}
-        seconds = metrics.REGISTRY.get_sample_value(names.METRIC_WORKER_STUCK_SECONDS, labels)
+        seconds = metrics.REGISTRY.get_sample_value("dockyard_worker_stuck_seconds", labels)
         worker.cancel()
     assert (response.status_code, seconds) == (503, 5)
     assert "consuming hotels-trips" in response.text

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 
 from dockyard.db.purge import PurgeTask
 from dockyard.errors import UnavailableError
-from dockyard.telemetry import metrics, names
+from dockyard.telemetry import metrics
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -48,7 +48,7 @@ async def test_purge_sleeps_as_long_as_each_step_took_and_counts_rows() -> None:
         assert store.records == 10
         await advance_clock(clock, 5)
         assert step.result() == 30
-    assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_PURGED_ROWS}_total", {"component": "boxes"}) == 30
+    assert metrics.REGISTRY.get_sample_value("dockyard_purged_rows_total", {"component": "boxes"}) == 30
 
 
 async def test_failing_purge_reports_lag_and_recovers() -> None:

@@ -18,6 +18,6 @@ def test_names_are_unique() -> None:
 def test_metrics_render_in_prometheus_text_format() -> None:
     metrics.BATCH_SIZE.labels("test batch").observe(3)
     rendered = metrics.render().decode()
-    assert f'{names.METRIC_BATCH_SIZE}_bucket{{batch="test batch",le="1.0"}} 0.0' in rendered
-    assert f'{names.METRIC_BATCH_SIZE}_bucket{{batch="test batch",le="4.0"}} 1.0' in rendered
+    assert 'dockyard_batch_size_bucket{batch="test batch",le="1.0"} 0.0' in rendered
+    assert 'dockyard_batch_size_bucket{batch="test batch",le="4.0"} 1.0' in rendered
     assert "process_resident_memory_bytes" in rendered
