@@ -9,11 +9,12 @@ remaining local steps itself. Evidence is rejected if a participant's records co
 ADR 15.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from dockyard.admin.audit_trail import ActiveEffect, AuditTrail
+from dockyard.admin.audit_trail import AuditTrail
 from dockyard.admin.saga_timeline import FORCE_CLOSED, SagaTarget
+from dockyard.admin.timeline_entries import Trails
 from dockyard.admin.types import OperatorActionType, OperatorRequest
 from dockyard.errors import ConflictError, DockyardError
 from dockyard.idempotency.barrier import Operation
@@ -36,35 +37,6 @@ class ExpectedEffect:
     participant: str
     step: str
     is_applied: bool
-
-
-@dataclass(frozen=True, slots=True)
-class EffectsReport:
-    """A participant's active effects of a distributed transaction, or the reason why they are unknown."""
-
-    service: str
-    effects: Sequence[ActiveEffect] = ()
-    unavailable_reason: str = ""
-
-    @classmethod
-    def of(cls, service: str, trail: AuditTrail | DockyardError) -> "EffectsReport":
-        """Create the report from a participant's audit trail, or from the error of fetching it."""
-        if isinstance(trail, DockyardError):
-            return cls(service, unavailable_reason=trail.message)
-        if trail.purged:
-            return cls(service, unavailable_reason="its records of this transaction have been purged")
-        return cls(service, trail.active_effects)
-
-    def __str__(self) -> str:
-        if self.unavailable_reason:
-            return f"{self.service} could not be checked: {self.unavailable_reason}"
-        return f"{self.service} has {', '.join(effect.description for effect in self.effects) or 'nothing'}"
-
-    def confirms(self, expected: ExpectedEffect) -> bool:
-        """Return whether the participant's records support a claim."""
-        effects = [effect for effect in self.effects if expected.step in {"", effect.step}]
-        is_applied = bool(effects) and all(effect.final for effect in effects)
-        return not self.unavailable_reason and (is_applied if expected.is_applied else not effects)
 
 
 def decide_log_entry(
@@ -208,11 +180,29 @@ def _expect(activity: RemoteActivity, *, completes: bool) -> ExpectedEffect:
     )
 
 
-def verify_evidence(expected: Sequence[ExpectedEffect], reports: Mapping[str, EffectsReport]) -> None:
+def describe_records(service: str, trail: AuditTrail | DockyardError) -> str:
+    """Describe a participant's active effects of a distributed transaction, or the reason why they are unknown."""
+    if isinstance(trail, DockyardError):
+        return f"{service} could not be checked: {trail.message}"
+    if trail.purged:
+        return f"{service} could not be checked: its records of this transaction have been purged"
+    return f"{service} has {', '.join(effect.description for effect in trail.active_effects) or 'nothing'}"
+
+
+def _supports(trail: AuditTrail | DockyardError, claim: ExpectedEffect) -> bool:
+    if isinstance(trail, DockyardError) or trail.purged:
+        return False
+    effects = [effect for effect in trail.active_effects if claim.step in {"", effect.step}]
+    is_applied = bool(effects) and all(effect.final for effect in effects)
+    return is_applied if claim.is_applied else not effects
+
+
+def verify_evidence(expected: Sequence[ExpectedEffect], trails: Trails) -> None:
     """Raise `ConflictError`, naming the participants, unless their records support all claims."""
-    contradicted = [claim for claim in expected if not reports[claim.participant].confirms(claim)]
+    contradicted = [claim for claim in expected if not _supports(trails[claim.participant], claim)]
     if contradicted:
-        details = {claim.participant: str(reports[claim.participant]) for claim in contradicted}
+        participants = [claim.participant for claim in contradicted]
+        details = {name: describe_records(name, trails[name]) for name in participants}
         expectation = "the effects must be applied and final" if contradicted[0].is_applied else "no effect may remain"
         raise ConflictError(
             f"{expectation}, but {'; '.join(details.values())}; use `force` to override, which is audited",

@@ -5,7 +5,7 @@ An action's saga log entry, local steps and audit log record commit in one datab
 
 import asyncio
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any, Protocol, runtime_checkable
@@ -15,7 +15,7 @@ from sqlalchemy import text
 from dockyard.admin import repair_rules as rules
 from dockyard.admin import signals
 from dockyard.admin.audit_trail import AuditTrail, read_trail, trail_from_proto
-from dockyard.admin.repair_rules import EffectsReport, ExpectedEffect
+from dockyard.admin.repair_rules import ExpectedEffect
 from dockyard.admin.saga_timeline import SagaTarget, build_timeline, describe_progress, summarise
 from dockyard.admin.timeline_entries import Trails, count_outside_failures, mark_undone_effects
 from dockyard.admin.types import (
@@ -347,8 +347,8 @@ class DistributedTransactionAdmin:
     ) -> OperatorAction:
         target = await self._load_target(request.transaction_id)
         # Before the database transaction, which must not wait for other services.
-        reports = await self._fetch_reports(request, target)
-        draft = replace(draft, records="; ".join(map(str, reports.values())))
+        trails = await self._fetch_evidence(request, target)
+        draft = replace(draft, records="; ".join(rules.describe_records(name, trail) for name, trail in trails.items()))
         async with open_unit(self._context) as unit:
             if (previous := await _claim_key(unit.connection, request)) is not None:
                 return previous
@@ -360,7 +360,7 @@ class DistributedTransactionAdmin:
             else:
                 applied = await self._apply_to_other(tx, request, target)
             if not request.force:
-                rules.verify_evidence(applied.expected, reports)
+                rules.verify_evidence(applied.expected, trails)
             action = replace(draft, step=applied.step, outcome=applied.outcome)
             await _insert_action(unit.connection, request, action, rejected=False)
         _log_action("admin action executed", action)
@@ -418,15 +418,14 @@ class DistributedTransactionAdmin:
         checked = self._participants if request.action_type is OperatorActionType.CLOSE else ()
         return _Applied(OUTCOMES[request.action_type], [ExpectedEffect(name, "", is_applied=False) for name in checked])
 
-    async def _fetch_reports(
+    async def _fetch_evidence(
         self, request: OperatorRequest, target: SagaTarget | DistributedTransactionSummary
-    ) -> Mapping[str, EffectsReport]:
+    ) -> Trails:
         if request.action_type not in {OperatorActionType.SKIP, OperatorActionType.CLOSE}:
             return {}
         participants = participants_of(target.saga) if isinstance(target, SagaTarget) else self._participants
         transaction_id = transaction_id_of(request.transaction_id)
-        trails = await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
-        return {name: EffectsReport.of(name, trail) for name, trail in trails.items()}
+        return await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
 
     async def _fetch_trails(self, participants: Sequence[str], transaction_id: str, timeout_seconds: float) -> Trails:
         """Ask the participants concurrently, and return each one's audit trail or error."""
