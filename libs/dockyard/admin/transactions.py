@@ -8,13 +8,14 @@ import hashlib
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from typing import Any, Protocol, runtime_checkable
+from typing import Any
 
 from sqlalchemy import text
 
 from dockyard.admin import repair_rules as rules
 from dockyard.admin import signals
 from dockyard.admin.audit_trail import AuditTrail, read_trail, trail_from_proto
+from dockyard.admin.choreographies import ChoreographySource
 from dockyard.admin.repair_rules import ExpectedEffect
 from dockyard.admin.saga_timeline import SagaTarget, build_timeline, describe_progress, summarise
 from dockyard.admin.timeline_entries import Trails, count_outside_failures, mark_undone_effects
@@ -170,13 +171,6 @@ class _Applied:
     step: str = ""
 
 
-@runtime_checkable
-class _ChoreographySource(DistributedTransactionSource, Protocol):
-    """A source whose timelines also depend on the participants' audit trails."""
-
-    def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline: ...
-
-
 class DistributedTransactionAdmin:
     """The operator's view of a coordinator's sagas, and of the distributed transactions that `source` adds."""
 
@@ -289,7 +283,7 @@ class DistributedTransactionAdmin:
         knows_all_steps = has_saga and len(definitions) == len(sagas)
         participants = participants_of(*definitions) if knows_all_steps else self._participants
         trails = await self._fetch_trails(participants, transaction_id, context.settings.audit_trail_timeout_seconds)
-        if own and isinstance(self._source, _ChoreographySource):
+        if own and isinstance(self._source, ChoreographySource):
             own = self._source.add_reactions(own, trails)
         plans = [(stored, SagaTarget.of(saga, stored).saga.plan if saga else None) for stored, saga in sagas]
         timeline = build_timeline(context.name, own, plans, trails, context.clock.now())
