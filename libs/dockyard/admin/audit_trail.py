@@ -16,7 +16,7 @@ from sqlalchemy import text
 
 from dockyard.auth.routes import READING_OPERATORS
 from dockyard.context.framework_context import FrameworkContext
-from dockyard.db.connection import Connection
+from dockyard.db.connection import Rows
 from dockyard.errors import DockyardError, format_rejection
 from dockyard.execution_mode import ExecutionMode
 from dockyard.idempotency.barrier import Operation
@@ -299,45 +299,38 @@ def _is_cancelled_in_doubt(record: _CommandRecord) -> bool:
 
 async def read_trail(context: FrameworkContext, transaction_id: str) -> AuditTrail:
     """Return what a service's actions did for a distributed transaction. The trail of an unknown id is empty."""
-    actions = context.get(ParticipantRuntime).actions
-    async with context.database.read() as connection:
-        return await _read_records(connection, transaction_id, actions, gid_prefix(context.name))
-
-
-async def _read_records(
-    connection: Connection, transaction_id: str, actions: Mapping[str, RegisteredAction[Any, Any]], gid_prefix: str
-) -> AuditTrail:
     values = {"transaction_id": transaction_id}
-    rows = [
-        *(
-            (*columns, None if stored is None else StoredResult.decode(stored))
-            for *columns, stored in await connection.execute(SELECT_EFFECTS, values | {"limit": ROWS_MAX})
-        ),
-        *(
-            (*columns, StoredResult(payload))
-            for *columns, payload in await connection.execute(
-                SELECT_PREPARED_STEPS, values | {"gid_prefix": gid_prefix}
-            )
-        ),
-    ]
-    pending = {step: PendingAnswer(*answer) for step, *answer in await connection.execute(SELECT_PENDING, values)}
+    async with context.database.read() as connection:
+        committed = await connection.execute(SELECT_EFFECTS, values | {"limit": ROWS_MAX})
+        prepared = await connection.execute(SELECT_PREPARED_STEPS, values | {"gid_prefix": gid_prefix(context.name)})
+        pending = {step: PendingAnswer(*answer) for step, *answer in await connection.execute(SELECT_PENDING, values)}
+        steps = _group_by_step(context, committed, prepared, pending)
+        events = [event for item in steps for event in item.to_events()]
+        if any(item.action.is_external for item in steps):
+            events += [_to_repair_event(*row) for row in await connection.execute(SELECT_REPAIRS, values)]
+        has_action = any(Operation.DO in item.records for item in steps)
+        return AuditTrail(
+            transaction_id=transaction_id,
+            events=sorted(events, key=lambda event: event.at),
+            holds=[hold for item in steps if (hold := item.to_hold_interval())],
+            active_effects=[effect for item in steps if (effect := item.to_active_effect())],
+            purged=not has_action and bool(await connection.scalar(SELECT_MAY_BE_PURGED, values)),
+        )
+
+
+def _group_by_step(
+    context: FrameworkContext, committed: Rows, prepared: Rows, pending: Mapping[str, PendingAnswer]
+) -> list[_StepRecords]:
+    """Group the rows of the barrier and of prepared transactions, omitting those of actions that are not declared."""
+    actions = context.get(ParticipantRuntime).actions
+    rows = [(*columns, None if stored is None else StoredResult.decode(stored)) for *columns, stored in committed]
+    rows += [(*columns, StoredResult(payload)) for *columns, payload in prepared]
     by_step: dict[str, _StepRecords] = {}
     for action, step, operation, mode, claimed_at, result in rows:
         if action in actions:
             records = by_step.setdefault(step, _StepRecords(step, actions[action], {}, pending.get(step))).records
             records[Operation(operation)] = _CommandRecord(ExecutionMode(mode), claimed_at, result)
-    steps = by_step.values()
-    has_action = any(Operation.DO in item.records for item in steps)
-    events = [event for item in steps for event in item.to_events()]
-    if any(item.action.is_external for item in steps):
-        events += [_to_repair_event(*row) for row in await connection.execute(SELECT_REPAIRS, values)]
-    return AuditTrail(
-        transaction_id=transaction_id,
-        events=sorted(events, key=lambda event: event.at),
-        holds=[hold for item in steps if (hold := item.to_hold_interval())],
-        active_effects=[effect for item in steps if (effect := item.to_active_effect())],
-        purged=not has_action and bool(await connection.scalar(SELECT_MAY_BE_PURGED, values)),
-    )
+    return list(by_step.values())
 
 
 def _to_repair_event(at: datetime, step: str, operation: str, what: str, detail: str, attempt: int) -> TrailEvent:
