@@ -212,10 +212,7 @@ def saga_events(saga: StoredSaga, plan: SagaPlan | None = None) -> list[Timeline
 def to_events(records: Sequence[LogRecord], name: str = "saga", plan: SagaPlan | None = None) -> list[TimelineEntry]:
     """Convert the log records of the saga `name` to timeline entries in the same order, without a service's name."""
     describer = _LogDescriber(records, name, plan)
-    return [
-        TimelineEntry(record.at, "", *describer.describe(record.entry), kind=TimelineEntryKind.LOG)
-        for record in records
-    ]
+    return [describer.to_entry(record) for record in records]
 
 
 class _LogDescriber:
@@ -228,59 +225,60 @@ class _LogDescriber:
         self._effects = _known_effects(records)
         self._rejections = {record.entry.message for record in records if isinstance(record.entry, StepRejected)}
 
-    def describe(self, entry: AnyLogEntry) -> tuple[str, str, int, str]:
-        """Return the (description, step, attempt, detail) of the timeline entry for a log entry."""
+    def to_entry(self, record: LogRecord) -> TimelineEntry:
+        """Return the timeline entry for a log record. Only a failure has the number of its attempt."""
+        description, detail = self._describe(record.entry)
+        step, attempt = getattr(record.entry, "step", ""), getattr(record.entry, "attempt", 0)
+        return TimelineEntry(record.at, "", description, step, attempt, detail, TimelineEntryKind.LOG)
+
+    def _describe(self, entry: AnyLogEntry) -> tuple[str, str]:
+        """Return the (description, detail) of the timeline entry for a log entry."""
         match entry:
             case Started():
-                return f"{self._name} started", "", 0, ""
+                return f"{self._name} started", ""
             case TakenOver(replica=replica):
-                return "taken over by another process", "", 0, f"{replica}; steps without a logged result are retried"
+                return "taken over by another process", f"{replica}; steps without a logged result are retried"
             case Suspended(until=until):
-                return "waiting", "", 0, f"until {format_time(until)} at the latest"
+                return "waiting", f"until {format_time(until)} at the latest"
             case WokeUp():
-                return "woke up", "", 0, ""
+                return "woke up", ""
             case ConditionDecided(step=step, value=value):
-                return (
-                    f"{step} {'needed' if value else 'not needed'}",
-                    step,
-                    0,
-                    f"its condition is {str(value).lower()}",
-                )
+                return f"{step} {'needed' if value else 'not needed'}", f"its condition is {str(value).lower()}"
             case ItemsDecided(step=step, keys=keys):
-                return f"items of {step} decided", step, 0, ", ".join(keys) or "none"
+                return f"items of {step} decided", ", ".join(keys) or "none"
             case StepPending(step=step, message=message, until=until):
-                return f"{step} {'is pending' if until else 'timed out'}", step, 0, message
+                return f"{step} {'is pending' if until else 'timed out'}", message
             case DefaultUsed(step=step, result=result):
-                return f"{step} timed out; continuing with its default", step, 0, format_fields(result)
+                return f"{step} timed out; continuing with its default", format_fields(result)
             case StepDone(step=step, result=result):
-                return f"{step} done", step, 0, self._describe_result(step, result)
+                return f"{step} done", self._describe_result(step, result)
             case StepRejected(step=step, code=code, message=message):
-                return format_rejection(step, code), step, 0, message
-            case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
+                return format_rejection(step, code), message
+            case StepFailed(step=step, kind=kind, message=message):
                 effect = " without effect" if kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED} else ", outcome unknown"
-                return f"{step} failed{effect}", step, attempt, message
+                return f"{step} failed{effect}", message
             case PivotDecided(step=step):
                 detail = f"if this step succeeds, no step will be {UNDO_WORDS[self._mode].participle}"
-                return f"pivot reached: {step}", step, 0, detail
-            case UndoDecided(step=step, code=code, message=message):
+                return f"pivot reached: {step}", detail
+            case UndoDecided(code=code, message=message):
                 detail = "" if message in self._rejections else message
-                return f"{UNDO_WORDS[self._mode].noun} started: {format_error(code)}", step, 0, detail
+                return f"{UNDO_WORDS[self._mode].noun} started: {format_error(code)}", detail
             case UndoDone(step=step, result=result):
-                return self._describe_undo(step), step, 0, format_fields(result)
-            case UndoFailed(step=step, attempt=attempt, message=message):
-                return f"{self._undo_words(step).noun} of {step} failed", step, attempt, message
+                return self._describe_undo(step), format_fields(result)
+            case UndoFailed(step=step, message=message):
+                return f"{self._undo_words(step).noun} of {step} failed", message
             case CancelRequested(reason=reason, code=code):
-                return code.replace("-", " "), "", 0, reason
+                return code.replace("-", " "), reason
             case Parked(reason=reason):
-                return "parked", "", 0, reason
+                return "parked", reason
             case Resumed(operator=operator, justification=justification):
-                return f"resumed by {operator}", "", 0, justification
+                return f"resumed by {operator}", justification
             case Skipped(step=step, operator=operator, justification=justification, evidence=evidence):
-                return f"{step} skipped by {operator}", step, 0, f"{justification}; evidence: {evidence}"
+                return f"{step} skipped by {operator}", f"{justification}; evidence: {evidence}"
             case ForceClosed(operator=operator, justification=justification):
-                return f"closed by {operator}", "", 0, justification
+                return f"closed by {operator}", justification
             case Ended(outcome=outcome):
-                return f"{self._name} ended: {outcome}", "", 0, ""
+                return f"{self._name} ended: {outcome}", ""
 
     def _describe_undo(self, step: str) -> str:
         had_effect, undone = self._effects.get(step), f"{step} {self._undo_words(step).participle}"
