@@ -6,13 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 from typing import Any
 
-import httpx
 import typer
 from rich.console import Group, RenderableType
 
+from dockyard.errors import DockyardError
 from dockyard_cli.admin_api import TRANSACTIONS_PATH, AdminApi, transaction_path
-from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, parse_api_error
-from dockyard_cli.credentials import tls_verify
+from dockyard_cli.api_client import idempotency_header
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
@@ -83,9 +82,8 @@ def run_bulk_action(
     if dry_run:
         outcomes = [{**_summarise(tx), "outcome": f"would {action_type}"} for _, tx in matches]
     else:
-        client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(coordinators[0].url))
-        with client, ThreadPoolExecutor(CONCURRENCY) as pool:
-            futures = [pool.submit(_apply_action, client, api, action_type, tx, body, key) for api, tx in matches]
+        with ThreadPoolExecutor(CONCURRENCY) as pool:
+            futures = [pool.submit(_apply_action, api, action_type, tx, body, key) for api, tx in matches]
             try:
                 outcomes = [future.result() for future in futures]
             finally:
@@ -104,20 +102,13 @@ def run_bulk_action(
         sys.exit(EXIT_FAILED)
 
 
-def _apply_action(
-    client: httpx.Client, api: AdminApi, action_type: str, tx: dict[str, Any], body: dict[str, Any], key: str
-) -> dict[str, Any]:
-    transaction_id = tx["transaction_id"]
+def _apply_action(api: AdminApi, action: str, tx: dict[str, Any], body: dict[str, Any], key: str) -> dict[str, Any]:
+    path, header = transaction_path(tx["transaction_id"]), idempotency_header(f"{key}/{tx['transaction_id']}")
     try:
-        url = f"{api.url}{transaction_path(transaction_id)}/{action_type}"
-        response = client.post(
-            url, json=body, headers={**api.headers, IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"}
-        )
-    except httpx.HTTPError as error:
-        return {**_summarise(tx), "error": f"no response: {error}"}
-    if response.is_success:
-        return {**_summarise(tx), "outcome": response.json()["action"]["outcome"]}
-    return {**_summarise(tx), "error": str(parse_api_error(response))}
+        response = api.post(f"{path}/{action}", body, header, REQUEST_TIMEOUT_SECONDS)
+    except DockyardError as error:
+        return {**_summarise(tx), "error": str(error)}
+    return {**_summarise(tx), "outcome": response["action"]["outcome"]}
 
 
 def _summarise(tx: dict[str, Any]) -> dict[str, Any]:
