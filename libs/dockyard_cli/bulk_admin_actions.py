@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
@@ -11,7 +12,7 @@ from rich.console import Group, RenderableType
 
 from dockyard.errors import DockyardError
 from dockyard_cli.admin_api import TRANSACTIONS_PATH, AdminApi, transaction_path
-from dockyard_cli.api_client import idempotency_header
+from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, idempotency_header
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 
@@ -38,6 +39,17 @@ WHERE_HELP = (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class TransactionSelection:
+    """The CLI arguments that select the transactions for an admin action: one id, or `--where` filters."""
+
+    transaction_id: str
+    where: list[str]
+    dry_run: bool
+    limit: int
+    key: str
+
+
 def parse_filters(where: list[str]) -> dict[str, str]:
     """Parse `--where` expressions of the form NAME=VALUE, and raise `typer.BadParameter` for an invalid one."""
     filters: dict[str, str] = {}
@@ -61,25 +73,19 @@ def find_transactions(api: AdminApi, state: str, filters: Mapping[str, str]) -> 
 
 
 def run_bulk_action(
-    action_type: str,
-    coordinators: Sequence[AdminApi],
-    where: list[str],
-    body: dict[str, Any],
-    key: str,
-    limit: int,
-    dry_run: bool,
-    as_json: bool,
+    action_type: str, coordinators: Sequence[AdminApi], scope: TransactionSelection, body: dict[str, Any], as_json: bool
 ) -> None:
     """Apply an admin action, such as retry, to every unfinished transaction that matches `--where` filters.
 
-    Prints the outcome for each. With `dry_run`, only lists the transactions. Exits with code 1 if any action fails. It
+    Prints the outcome for each. A dry run only lists the transactions. Exits with code 1 if any action fails. It
     is safe to repeat: resolved transactions no longer match, and with the same key no action is applied twice.
     """
-    state, filters = STATE_BY_ACTION.get(action_type, "parked"), parse_filters(where)
+    state, filters = STATE_BY_ACTION.get(action_type, "parked"), parse_filters(scope.where)
     if not state and filters.get("status") == "waiting":
         state = "waiting"
-    matches = list(islice(((api, tx) for api in coordinators for tx in find_transactions(api, state, filters)), limit))
-    if dry_run:
+    found = ((api, tx) for api in coordinators for tx in find_transactions(api, state, filters))
+    matches, key = list(islice(found, scope.limit)), idempotency_header(scope.key)[IDEMPOTENCY_KEY_HEADER]
+    if scope.dry_run:
         outcomes = [{**_summarise(tx), "outcome": f"would {action_type}"} for _, tx in matches]
     else:
         with ThreadPoolExecutor(CONCURRENCY) as pool:
@@ -92,7 +98,7 @@ def run_bulk_action(
     rejected = sum("error" in item for item in outcomes)
     result = {
         "key": key,
-        "dry_run": dry_run,
+        "dry_run": scope.dry_run,
         "done": len(outcomes) - rejected,
         "rejected": rejected,
         "outcomes": outcomes,

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 import typer
@@ -21,15 +20,8 @@ from dockyard_cli.admin_api import (
     resolve_transaction_id,
     transaction_path,
 )
-from dockyard_cli.api_client import (
-    IDEMPOTENCY_KEY_HEADER,
-    AdminUrlOption,
-    AfterOption,
-    IdempotencyKeyOption,
-    LimitOption,
-    idempotency_header,
-)
-from dockyard_cli.bulk_admin_actions import WHERE_HELP, run_bulk_action
+from dockyard_cli.api_client import AdminUrlOption, AfterOption, IdempotencyKeyOption, LimitOption, idempotency_header
+from dockyard_cli.bulk_admin_actions import WHERE_HELP, TransactionSelection, run_bulk_action
 from dockyard_cli.options_and_output import (
     EXIT_PENDING,
     HomeOption,
@@ -300,17 +292,6 @@ def actions(
     print_result(page, as_json, lambda: render_page(_actions_table(page["actions"]), page))
 
 
-@dataclass(frozen=True, slots=True)
-class TransactionSelection:
-    """The CLI arguments that select the transactions for an admin action: one id, or `--where` filters."""
-
-    transaction_id: str
-    where: list[str]
-    dry_run: bool
-    limit: int
-    key: str
-
-
 def _apply_action(
     action_type: str, coordinators: Sequence[AdminApi], scope: TransactionSelection, body: dict[str, Any], as_json: bool
 ) -> None:
@@ -318,21 +299,11 @@ def _apply_action(
         raise typer.BadParameter("pass either a transaction id or --where")
     if scope.dry_run and not scope.where:
         raise typer.BadParameter("--dry-run requires --where")
-    header = idempotency_header(scope.key)
     if scope.where:
-        run_bulk_action(
-            action_type,
-            coordinators,
-            scope.where,
-            body,
-            header[IDEMPOTENCY_KEY_HEADER],
-            scope.limit,
-            scope.dry_run,
-            as_json,
-        )
+        run_bulk_action(action_type, coordinators, scope, body, as_json)
         return
     api, transaction_id = _locate(coordinators, scope.transaction_id)
-    response = api.post(f"{transaction_path(transaction_id)}/{action_type}", body, header)
+    response = api.post(f"{transaction_path(transaction_id)}/{action_type}", body, idempotency_header(scope.key))
     print_result(response, as_json, lambda: _render_transaction(response["transaction"], [response["action"]]))
 
 
