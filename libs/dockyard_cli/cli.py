@@ -186,9 +186,9 @@ def main() -> None:
     try:
         sys.exit(_run_app(create_app()))
     except (HostEnvironmentError, DockyardError, typer.TyperException) as error:
-        code = exit_code(error)
+        code, fields = _classify(error)
         if has_json_flag(sys.argv[1:]):
-            print_json_error(**error_to_dict(error))
+            print_json_error(**fields)
         elif isinstance(error, typer.TyperException):
             _print_usage_error(error)
         else:
@@ -207,26 +207,16 @@ def _run_app(app: typer.Typer) -> Any:
         raise first from group
 
 
-def exit_code(error: Exception) -> int:
-    """Return the process exit code for an error that a command raised."""
-    match error:
-        case typer.TyperException():
-            return error.exit_code
-        case HostEnvironmentError():
-            return EXIT_ENVIRONMENT
-        case _:
-            return EXIT_USAGE if isinstance(error, InvalidRequestError) else EXIT_FAILED
-
-
-def error_to_dict(error: Exception) -> dict[str, Any]:
-    """Convert an error to its `--json` form: a stable code, a message and any details."""
+def _classify(error: Exception) -> tuple[int, dict[str, Any]]:
+    """Return the exit code for a command's error, and its `--json` form: a stable code, a message and any details."""
     match error:
         case DockyardError():
-            return {"code": error.code, "detail": error.message, "details": dict(error.details)}
+            exit_code = EXIT_USAGE if isinstance(error, InvalidRequestError) else EXIT_FAILED
+            return exit_code, {"code": error.code, "detail": error.message, "details": dict(error.details)}
         case typer.TyperException():
-            return {"code": "usage", "detail": error.format_message()}
+            return error.exit_code, {"code": "usage", "detail": error.format_message()}
         case _:
-            return {"code": "environment", "detail": str(error)}
+            return EXIT_ENVIRONMENT, {"code": "environment", "detail": str(error)}
 
 
 def has_json_flag(arguments: Sequence[str]) -> bool:
