@@ -9,7 +9,7 @@ import gc
 import re
 import shutil
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from importlib import import_module
 from importlib.metadata import version
 from itertools import groupby
@@ -115,19 +115,19 @@ def _load(entry: CliCommand) -> Any:
         return LazyGroup({"Commands": entry.subcommands}, name=entry.name, help=entry.summary, no_args_is_help=True)
     app = typer.Typer()
     import_module(entry.module).register(app)
-    for group in app.registered_groups:
-        group.cls = SubcommandHelpGroup
-    for command in _iter_commands(app):
-        command.epilog = command.epilog or exit_codes_help()
-        command.cls = NarrowTerminalHelpCommand
+    _set_help_classes(app)
     return typer.main.get_group(app).commands[entry.name]
 
 
-def _iter_commands(app: typer.Typer) -> Iterator[typer.models.CommandInfo]:
-    yield from app.registered_commands
+def _set_help_classes(app: typer.Typer) -> None:
+    """Give all commands and groups of an application this module's help, which ends with the exit codes."""
+    for command in app.registered_commands:
+        command.epilog = command.epilog or exit_codes_help()
+        command.cls = NarrowTerminalHelpCommand
     for group in app.registered_groups:
         assert group.typer_instance is not None
-        yield from _iter_commands(group.typer_instance)
+        group.cls = SubcommandHelpGroup
+        _set_help_classes(group.typer_instance)
 
 
 def create_app() -> typer.Typer:
