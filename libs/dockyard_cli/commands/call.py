@@ -16,19 +16,13 @@ from google.protobuf.message_factory import GetMessageClass
 from google.rpc import error_details_pb2, status_pb2
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
-from rich.console import Group, RenderableType
+from rich.console import Group
 
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
 from dockyard.network.sockets import channel_credentials
 from dockyard.network.urls import GRPC_NO_PROXY
-from dockyard_cli.api_client import TOKEN_ERROR_CODES, ScopesOption, find_platform, find_platform_at
-from dockyard_cli.credentials import (
-    TOKEN_ENV,
-    bearer_headers,
-    describe_token_problem,
-    environment_token,
-    load_client_certificates,
-)
+from dockyard_cli.api_client import TOKEN_ERROR_CODES, ScopesOption, auth_headers_at, find_platform, find_platform_at
+from dockyard_cli.credentials import TOKEN_ENV, describe_token_problem, environment_token, load_client_certificates
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_result
 from dockyard_cli.tables import PlainTextLine
 
@@ -59,24 +53,17 @@ def call(
     """
     if address.isidentifier():
         address = _find_address(home, address)
-    token = _choose_token(home, address, user, scopes or [])
+    headers = _choose_headers(home, address, user, scopes or [])
     certificates = load_client_certificates()
     with (
         grpc.secure_channel(address, channel_credentials(certificates), [GRPC_NO_PROXY])
         if certificates
         else grpc.insecure_channel(address, [GRPC_NO_PROXY])
     ) as channel:
-        client = ReflectionClient(channel, address, tuple(bearer_headers(token).items()))
-        if method:
-            response = client.call(method, request)
-            print_result(
-                response,
-                as_json,
-                lambda: _render_lines(json.dumps(response, indent=2, ensure_ascii=False).splitlines()),
-            )
-        else:
-            methods = list(client.list_methods())
-            print_result({"methods": methods}, as_json, lambda: _render_lines(methods))
+        client = ReflectionClient(channel, address, tuple(headers.items()))
+        result = client.call(method, request) if method else {"methods": list(client.list_methods())}
+    lines = json.dumps(result, indent=2, ensure_ascii=False).splitlines() if method else result["methods"]
+    print_result(result, as_json, lambda: Group(*map(PlainTextLine, lines)))
 
 
 def _find_address(home: Path, service: str) -> str:
@@ -86,24 +73,18 @@ def _find_address(home: Path, service: str) -> str:
     return addresses[service].grpc_address
 
 
-def _choose_token(home: Path, address: str, user: str, scopes: Sequence[str]) -> str:
-    """Return the token to send to an address, or an empty string to call without one."""
-    is_requested = bool(user or scopes)
-    if token := environment_token():
-        if is_requested:
-            raise typer.BadParameter(f"--as and --scope cannot change the token in {TOKEN_ENV}: unset it")
-        return token
-    platform = find_platform_at(home, address)
-    if platform is None and is_requested:
+def _choose_headers(home: Path, address: str, user: str, scopes: Sequence[str]) -> dict[str, str]:
+    """Return the `authorization` header for an address, or no header to call it without a token."""
+    if not (user or scopes):
+        return auth_headers_at(home, address, "")
+    if environment_token():
+        raise typer.BadParameter(f"--as and --scope cannot change the token in {TOKEN_ENV}: unset it")
+    if (platform := find_platform_at(home, address)) is None:
         raise typer.BadParameter(
             f"{address} is not a service of the platform in {home}, so it gets no development token: "
             f"check --home, or set {TOKEN_ENV} instead of --as and --scope"
         )
-    return platform.token(user, *scopes) if platform and (is_requested or platform.has_development_key) else ""
-
-
-def _render_lines(lines: Sequence[str]) -> RenderableType:
-    return Group(*map(PlainTextLine, lines))
+    return platform.auth_headers(user, *scopes)
 
 
 class GrpcCallError(DockyardError):
@@ -197,12 +178,10 @@ class ReflectionClient:
     def _find_method(self, name: str) -> MethodDescriptor:
         service, _, method = name.partition("/")
         try:
-            descriptor = self._pool.FindServiceByName(service).methods_by_name.get(method)
+            return self._pool.FindServiceByName(service).methods_by_name[method]
         except KeyError:
-            descriptor = None
-        if descriptor is None:
-            raise NotFoundError(f"{self._address} has no method {name!r}: omit the method to list all methods")
-        return descriptor
+            message = f"{self._address} has no method {name!r}: omit the method to list all methods"
+            raise NotFoundError(message) from None
 
 
 def _error_to_dict(error: Any) -> dict[str, Any]:
