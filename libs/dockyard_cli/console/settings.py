@@ -48,14 +48,9 @@ class ConsoleSettings(AuthSettings):
 
     @field_validator("client_id")
     @classmethod
-    def _require_issuer_and_url(cls, client_id: str, info: ValidationInfo) -> str:
+    def _check_client(cls, client_id: str, info: ValidationInfo) -> str:
         if client_id and not (info.data.get("auth_issuer") and is_secure_url(info.data.get("url", ""))):
             raise PydanticCustomError("client_id", "requires AUTH_ISSUER, and the console's https address in URL")
-        return client_id
-
-    @field_validator("client_id")
-    @classmethod
-    def _refuse_as_audience(cls, client_id: str, info: ValidationInfo) -> str:
         is_audience = client_id in split_list(info.data.get("auth_audience", ""))
         has_own_type = info.data.get("auth_token_types") == ACCESS_TOKEN_TYPE
         if is_audience and info.data.get("auth_audience_claim") == "aud" and not has_own_type:
