@@ -124,14 +124,14 @@ def find_changes(old: SystemContracts, new: SystemContracts) -> list[CheckFindin
     findings: list[CheckFinding] = []
     for name in sorted(old.services.keys() | new.services.keys()):
         before, after = (system.services.get(name, ServiceContracts()) for system in (old, new))
-        findings += _compare_each(f"{name}: ", "action", before.actions, after.actions, _compare_action)
-        compare_result = partial(_compare_payload, remedies=COMMAND_REMEDIES, part="result")
-        findings += _compare_each(f"{name}: ", "command", before.commands, after.commands, compare_result)
-        findings += _compare_timers(f"{name}: ", before, after)
-        findings += _compare_each(f"{name}: ", "saga", before.sagas, after.sagas, _compare_saga)
-        findings += _compare_each(f"{name}: ", "aggregate", before.aggregates, after.aggregates, _compare_aggregate)
+        prefix = f"{name}: "
+        findings += _compare_each(prefix, "action", before.actions, after.actions, _compare_action)
+        findings += _compare_each(prefix, "command", before.commands, after.commands, _compare_command)
+        findings += _compare_timers(prefix, before, after)
+        findings += _compare_each(prefix, "saga", before.sagas, after.sagas, _compare_saga)
+        findings += _compare_each(prefix, "aggregate", before.aggregates, after.aggregates, _compare_aggregate)
         findings += _compare_names(
-            f"{name}: ", "external subscriber", before.external_subscribers, after.external_subscribers
+            prefix, "external subscriber", before.external_subscribers, after.external_subscribers
         )
     return [*findings, *_compare_each("", "topic", old.topics, new.topics, _compare_topic)]
 
@@ -153,8 +153,7 @@ def _compare_names(prefix: str, noun: str, old: tuple[str, ...], new: tuple[str,
     return _compare_each(prefix, noun, dict.fromkeys(old), dict.fromkeys(new), lambda *_: iter(()))
 
 
-def _compare_payload(subject: str, old: Payload, new: Payload, *, remedies: Remedies, part: str = "") -> Findings:
-    subject = f"{subject}: {part}" if part else subject
+def _compare_payload(subject: str, old: Payload, new: Payload, remedies: Remedies) -> Findings:
     for change in find_payload_changes(old, new):
         yield CheckFinding(subject, change.text, remedies.get(change.kind, ""))
     yield from _compare_marks(subject, old.personal, new.personal)
@@ -170,11 +169,15 @@ def _compare_marks(subject: str, old: Mapping[str, str], new: Mapping[str, str])
             yield CheckFinding(subject, f"the subject of the field {path} changed", KEEP_SUBJECT)
 
 
+def _compare_command(subject: str, old: Payload, new: Payload) -> Findings:
+    return _compare_payload(f"{subject}: result", old, new, COMMAND_REMEDIES)
+
+
 def _compare_timers(prefix: str, old: ServiceContracts, new: ServiceContracts) -> Findings:
     for name in sorted(old.commands.keys() & new.commands.keys()):
         subject, before, after = f"{prefix}command {name}: request", old.timers.get(name), new.timers.get(name)
         if before and after:
-            yield from _compare_payload(subject, before, after, remedies=TIMER_REMEDIES)
+            yield from _compare_payload(subject, before, after, TIMER_REMEDIES)
         elif before:
             yield CheckFinding(subject, "a timer can no longer store it", TIMER_REMEDIES[ChangeKind.RETYPED])
         elif after:
@@ -182,8 +185,8 @@ def _compare_timers(prefix: str, old: ServiceContracts, new: ServiceContracts) -
 
 
 def _compare_action(subject: str, old: ActionContract, new: ActionContract) -> Findings:
-    yield from _compare_payload(subject, old.request, new.request, remedies=REQUEST_REMEDIES, part="request")
-    yield from _compare_payload(subject, old.result, new.result, remedies=RESULT_REMEDIES, part="result")
+    yield from _compare_payload(f"{subject}: request", old.request, new.request, REQUEST_REMEDIES)
+    yield from _compare_payload(f"{subject}: result", old.result, new.result, RESULT_REMEDIES)
     for phase, before, after in (
         ("its compensation", old.has_compensation, new.has_compensation),
         ("its support for TCC (try, confirm and cancel)", old.has_tcc, new.has_tcc),
@@ -198,16 +201,13 @@ def _compare_saga(subject: str, old: SagaContract, new: SagaContract) -> Finding
     remedy = f"{_NEW_VERSION}, and give the changed steps `since` or `until`, or keep this version's declaration"
     for difference in find_differences(old.steps, new.steps):
         yield CheckFinding(subject, difference, remedy)
-    yield from _compare_payload(subject, old.input, new.input, remedies=SAGA_REMEDIES, part="input")
+    yield from _compare_payload(f"{subject}: input", old.input, new.input, SAGA_REMEDIES)
     for step in sorted(old.results.keys() & new.results.keys()):
         remedies = RESULT_REMEDIES if step in new.requests else SAGA_REMEDIES
-        part = f"result of {step}"
-        yield from _compare_payload(subject, old.results[step], new.results[step], remedies=remedies, part=part)
+        yield from _compare_payload(f"{subject}: result of {step}", old.results[step], new.results[step], remedies)
     for step in sorted(old.requests.keys() & new.requests.keys()):
-        part = f"request of {step}"
-        yield from _compare_payload(
-            subject, old.requests[step], new.requests[step], remedies=REQUEST_REMEDIES, part=part
-        )
+        before, after = old.requests[step], new.requests[step]
+        yield from _compare_payload(f"{subject}: request of {step}", before, after, REQUEST_REMEDIES)
 
 
 def _compare_aggregate(
@@ -224,7 +224,7 @@ def _compare_stored_event(subject: str, old: StoredEventContract, new: StoredEve
         yield CheckFinding(subject, f"{change}, which the previous release cannot read after a rollback")
         yield from _compare_marks(subject, old.payload.personal, new.payload.personal)
     else:
-        yield from _compare_payload(subject, old.payload, new.payload, remedies=STORED_EVENT_REMEDIES)
+        yield from _compare_payload(subject, old.payload, new.payload, STORED_EVENT_REMEDIES)
 
 
 def _compare_topic(subject: str, old: TopicContract, new: TopicContract) -> Findings:

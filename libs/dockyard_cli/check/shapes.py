@@ -40,6 +40,7 @@ from pydantic.fields import FieldInfo
 from pydantic.types import UuidVersion
 from typing_extensions import ReadOnly, is_typeddict
 
+from dockyard.payload_types import is_model
 from dockyard.personal_data import EACH, marked_fields
 from dockyard.validation import StringConstraint
 from dockyard_cli.asyncapi.schemas import protobuf_type_name
@@ -281,8 +282,7 @@ class _TypeWalker:
 
 def _has_fields(cls: type) -> bool:
     is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_fields")
-    is_model = issubclass(cls, BaseModel | msgspec.Struct) or dataclasses.is_dataclass(cls)
-    return is_model or is_named_tuple or is_typeddict(cls)
+    return is_model(cls) or is_named_tuple or is_typeddict(cls)
 
 
 def _find_positions(cls: Any) -> dict[str, int]:

@@ -64,7 +64,7 @@ def check(
         if not accept:
             raise
         accepted = None
-    inspection = _inspect_with_databases(system) if database and system.services else inspect_system(system, {})
+    inspection = _inspect_with_databases(system) if database and system.standalone_names else inspect_system(system, {})
     current, migrations, declarations = inspection
     changes = find_changes(accepted, current) if accepted else []
     if accept:
@@ -84,8 +84,6 @@ def check(
 
 
 def _inspect_with_databases(system: System) -> SystemInspection:
-    if not system.standalone_names:
-        return inspect_system(system, {})
     options = PlatformOptions(services=system.standalone_names, provision_only=True, migrate=False, system=system)
     with temporary_platform(options) as platform:
         try:
