@@ -84,7 +84,8 @@ def run_bulk_action(
     if not state and filters.get("status") == "waiting":
         state = "waiting"
     found = ((api, tx) for api in coordinators for tx in find_transactions(api, state, filters))
-    matches, key = list(islice(found, scope.limit)), idempotency_header(scope.key)[IDEMPOTENCY_KEY_HEADER]
+    matches = list(islice(found, scope.limit))
+    key = idempotency_header(scope.key)[IDEMPOTENCY_KEY_HEADER]
     if scope.dry_run:
         outcomes = [{**_summarise(tx), "outcome": f"would {action_type}"} for _, tx in matches]
     else:
@@ -109,9 +110,10 @@ def run_bulk_action(
 
 
 def _apply_action(api: AdminApi, action: str, tx: dict[str, Any], body: dict[str, Any], key: str) -> dict[str, Any]:
-    path, header = transaction_path(tx["transaction_id"]), idempotency_header(f"{key}/{tx['transaction_id']}")
+    transaction_id = tx["transaction_id"]
+    header = idempotency_header(f"{key}/{transaction_id}")
     try:
-        response = api.post(f"{path}/{action}", body, header, REQUEST_TIMEOUT_SECONDS)
+        response = api.post(f"{transaction_path(transaction_id)}/{action}", body, header, REQUEST_TIMEOUT_SECONDS)
     except DockyardError as error:
         return {**_summarise(tx), "error": str(error)}
     return {**_summarise(tx), "outcome": response["action"]["outcome"]}
