@@ -8,7 +8,7 @@ arguments from the first line of standard input, and reports startup progress as
 import asyncio
 import os
 import sys
-from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -22,60 +22,41 @@ from dockyard_cli.local.supervisor_launcher import StartupStatusMessage, Supervi
 from dockyard_cli.system import SystemFileError
 
 
-class _StartupStatusWriter:
-    """Writer that reports the process supervisor's startup status to its launcher, as JSON lines on stdout.
-
-    It stops writing when the startup finishes or the pipe closes.
-    """
-
-    def __init__(self) -> None:
-        self._is_open = True
-
-    def report(self, message: str) -> None:
-        self._write(StartupStatusMessage(progress=message))
-
-    def finish(self, status: StartupStatusMessage) -> None:
-        self._write(status)
-        if self._is_open:
-            self._is_open = False
-            devnull = os.open(os.devnull, os.O_WRONLY)
-            os.dup2(devnull, sys.stdout.fileno())
-            os.close(devnull)
-
-    def _write(self, status: StartupStatusMessage) -> None:
-        if not self._is_open:
-            return
-        try:
-            os.write(sys.stdout.fileno(), msgspec.json.encode(status) + b"\n")
-        except BrokenPipeError:
-            self._is_open = False
+def _send(status: StartupStatusMessage) -> None:
+    """Write a message to the launcher, unless it has stopped reading."""
+    with suppress(BrokenPipeError):
+        os.write(sys.stdout.fileno(), msgspec.json.encode(status) + b"\n")
 
 
-async def _supervise(home: PlatformHomeDirectory, args: SupervisorArgs, writer: _StartupStatusWriter) -> None:
-    supervisor = Supervisor(home, args.options, SystemClock(), writer.report)
+def _send_outcome(outcome: str, error: str = "") -> None:
+    """Tell the launcher how the startup ended, and close the pipe. Later messages go to /dev/null."""
+    _send(StartupStatusMessage(outcome=outcome, error=error))
+    with Path(os.devnull).open("wb") as devnull:
+        os.dup2(devnull.fileno(), sys.stdout.fileno())
+
+
+async def _supervise(home: PlatformHomeDirectory, args: SupervisorArgs) -> None:
+    supervisor = Supervisor(home, args.options, SystemClock(), lambda text: _send(StartupStatusMessage(progress=text)))
     loop = asyncio.get_running_loop()
+
+    def on_stdin_closed() -> None:
+        loop.remove_reader(sys.stdin.fileno())
+        supervisor.stop()
+
     if args.stop_with_parent:
-        loop.add_reader(sys.stdin.fileno(), _on_stdin_closed, loop, supervisor.stop)
-    try:
-        await supervisor.run(on_ready=lambda _: writer.finish(StartupStatusMessage(outcome="up")))
-    except AlreadyRunningError:
-        writer.finish(StartupStatusMessage(outcome="already-up"))
-    except (HostEnvironmentError, SystemFileError) as error:
-        writer.finish(StartupStatusMessage(outcome="problem", error=str(error)))
-        raise
-
-
-def _on_stdin_closed(loop: asyncio.AbstractEventLoop, stop: Callable[[], None]) -> None:
-    loop.remove_reader(sys.stdin.fileno())
-    stop()
+        loop.add_reader(sys.stdin.fileno(), on_stdin_closed)
+    await supervisor.run(on_ready=lambda _: _send_outcome("up"))
 
 
 def _main() -> int:
     configure_logging("supervisor", "INFO")
     args = msgspec.json.decode(sys.stdin.buffer.readline(), type=SupervisorArgs)
     try:
-        asyncio.run(_supervise(PlatformHomeDirectory(Path(sys.argv[1])), args, _StartupStatusWriter()))
-    except HostEnvironmentError as error:
+        asyncio.run(_supervise(PlatformHomeDirectory(Path(sys.argv[1])), args))
+    except AlreadyRunningError:
+        _send_outcome("already-up")
+    except (HostEnvironmentError, SystemFileError) as error:
+        _send_outcome("problem", str(error))
         get_logger(__name__).error("supervisor failed: %s", error)
         return 3
     return 0
