@@ -72,6 +72,7 @@ from dockyard_cli.local.state import (
     RecordedPlatformState,
     RecordedProcessState,
 )
+from dockyard_cli.system import SystemFileError
 
 LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # Interval between attempts to write the state file after a failure.
@@ -125,6 +126,7 @@ class Supervisor:
         Raises:
             AlreadyRunningError: If another supervisor has locked the data directory.
             HostEnvironmentError: If the startup fails.
+            SystemFileError: If the system's plugin cannot be loaded.
         """
         self._home.create()
         with self._home.try_lock() as locked, self._signal_handlers():
@@ -171,7 +173,9 @@ class Supervisor:
                 raise
             self._main.uncancel()
         except BaseExceptionGroup as errors:
-            raise _primary_error(errors) from errors
+            # The group is flat, because `SupervisedTask` unwraps a fatal error.
+            known = (error for error in errors.exceptions if isinstance(error, HostEnvironmentError | SystemFileError))
+            raise next(known, errors) from errors
 
     async def _start(self, group: asyncio.TaskGroup) -> None:
         self._check_home_matches_system()
@@ -493,11 +497,3 @@ class Supervisor:
         finally:
             for signum in handlers:
                 loop.remove_signal_handler(signum)
-
-
-def _primary_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return the first `HostEnvironmentError` in an exception group, or the group if there is none."""
-    error: BaseException | None = errors.subgroup(HostEnvironmentError)
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error or errors

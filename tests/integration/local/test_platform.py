@@ -29,6 +29,7 @@ from dockyard_cli.local.processes import wait_for_exit
 from dockyard_cli.local.status import get_local_status
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory, private_port_offset
+from tests.shop_system import SHOP
 from tests.temp_databases import TempDatabaseManager
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -325,3 +326,9 @@ def test_service_startup_failure_aborts_and_cleans_up(unstarted: tuple[LocalPlat
     assert platform.state.phase == "down"
     assert platform.state.running == {}
     assert all(is_free(port) for port in platform.services["psp"].ports)
+
+
+def test_missing_plugin_is_named_when_the_supervisor_fails_to_start(tmp_path: Path) -> None:
+    options = PlatformOptions(port_offset=0, system=replace(SHOP, plugin="no_such_plugin"))
+    with pytest.raises(HostEnvironmentError, match="needs the module no_such_plugin"):
+        LocalPlatform.open(tmp_path / "home").up(options)
