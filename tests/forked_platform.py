@@ -59,7 +59,7 @@ def _supervise(home: PlatformHomeDirectory, options: PlatformOptions, tether: "C
             supervisor.stop()
 
         loop.add_reader(tether.fileno(), on_tether_closed)
-        await supervisor.run(on_ready=lambda _: tether.send(""))
+        await supervisor.run(on_ready=lambda: tether.send(""))
 
     try:
         asyncio.run(run())

@@ -189,7 +189,7 @@ def _run_foreground(platform: LocalPlatform, options: PlatformOptions, plugin: P
         ready = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             report_task = group.create_task(report_ready(ready))
-            await Supervisor(home, options, SystemClock(), print_progress).run(on_ready=lambda _: ready.set())
+            await Supervisor(home, options, SystemClock(), print_progress).run(on_ready=ready.set)
             report_task.cancel()
 
     with translate_write_errors(home.log("supervisor")):

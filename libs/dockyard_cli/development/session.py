@@ -96,8 +96,8 @@ class DevelopmentSession:
         home.create()
         self._output.follow(self._managed)
         arguments = SupervisorArgs(self._options, stop_with_parent=True)
-        has_started, supervisor = launch_supervisor(home, arguments, self._output.report)
-        if not has_started:
+        supervisor = launch_supervisor(home, arguments, self._output.report)
+        if supervisor is None:
             raise HostEnvironmentError(
                 f"{home.path} is already up: run `dockyard down` first, or choose another --home"
             )

@@ -45,7 +45,7 @@ async def _supervise(home: PlatformHomeDirectory, args: SupervisorArgs) -> None:
 
     if args.stop_with_parent:
         loop.add_reader(sys.stdin.fileno(), on_stdin_closed)
-    await supervisor.run(on_ready=lambda _: _send_outcome("up"))
+    await supervisor.run(on_ready=lambda: _send_outcome("up"))
 
 
 def _main() -> int:

@@ -117,14 +117,14 @@ class LocalPlatform(TokenSource):
             HostEnvironmentError: If the platform cannot be started.
         """
         options = options or PlatformOptions.from_environ()
-        started, process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
-        if started:
-            # Any previous supervisor has exited, or the new one could not have locked the data directory.
-            self._reap_supervisor()
-            self._supervisor = process
-        else:
+        process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
+        if process is None:
             self._attach(options)
-        return started
+            return False
+        # Any previous supervisor has exited, or the new one could not have locked the data directory.
+        self._reap_supervisor()
+        self._supervisor = process
+        return True
 
     def _attach(self, options: PlatformOptions) -> None:
         """Wait until an already running local platform is ready, and check its ports and replicas against `options`."""

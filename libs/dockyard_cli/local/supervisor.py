@@ -84,8 +84,6 @@ SERVER_STOP_STAGES = (("redis", "traces"), ("postgres",))
 
 log = get_logger(__name__)
 
-ProgressCallback = Callable[[str], None]
-
 
 class AlreadyRunningError(Exception):
     """Exception raised when another supervisor is already running in the same data directory."""
@@ -98,7 +96,7 @@ class Supervisor:
     """
 
     def __init__(
-        self, home: PlatformHomeDirectory, options: PlatformOptions, clock: Clock, report: ProgressCallback
+        self, home: PlatformHomeDirectory, options: PlatformOptions, clock: Clock, report: Callable[[str], None]
     ) -> None:
         self._home = home
         self._options = options
@@ -120,7 +118,7 @@ class Supervisor:
         self._main: asyncio.Task[None] | None = None
         self._stopping = False
 
-    async def run(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
+    async def run(self, on_ready: Callable[[], None]) -> None:
         """Start the local platform, call `on_ready`, and supervise its processes until `stop()` is called.
 
         Raises:
@@ -156,7 +154,7 @@ class Supervisor:
         if self._main is not None:
             self._main.cancel()
 
-    async def _run_until_stopped(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
+    async def _run_until_stopped(self, on_ready: Callable[[], None]) -> None:
         """Start and monitor the platform's processes until `stop` is called. The caller then has to stop them."""
         self._main = asyncio.current_task()
         assert self._main is not None
@@ -165,7 +163,7 @@ class Supervisor:
                 await self._start(group)
                 self._update_state(replace(self._state, phase="up"))
                 log.info("platform is up")
-                on_ready(self._state)
+                on_ready()
                 # Wait until `stop` cancels this task.
                 await asyncio.Event().wait()
         except asyncio.CancelledError:

@@ -33,14 +33,14 @@ class StartupStatusMessage:
 
 def launch_supervisor(
     home: PlatformHomeDirectory, args: SupervisorArgs, report: Callable[[str], None]
-) -> tuple[bool, subprocess.Popen[bytes]]:
+) -> subprocess.Popen[bytes] | None:
     """Start the local platform's process supervisor in the background, and wait for its startup to finish.
 
     With `stop_with_parent`, keep a reference to the returned process. The supervisor shuts down when its standard input
     closes.
 
     Returns:
-        True if this call started the platform or False if it was already running, and the supervisor process.
+        The supervisor process, or None if the platform was already running.
 
     Raises:
         HostEnvironmentError: If the startup fails.
@@ -72,11 +72,11 @@ def launch_supervisor(
         process.wait()
         raise
     if status.outcome == "up":
-        return True, process
+        return process
     process.stdin.close()
     process.wait()
     if status.outcome == "already-up":
-        return False, process
+        return None
     raise HostEnvironmentError(
         status.error or f"the supervisor exited with code {process.returncode}; see {home.log('supervisor')}"
     )
