@@ -184,9 +184,11 @@ class Supervisor:
         persistent = with_credentials(
             self._state.persistent.at_offset(offset), self._system, self._options.extra_caller
         )
-        secrets = with_secrets(replace(persistent, replica_ports={}), (), self._system.load_plugin())
+        # `_start_servers` saves these secrets before anything uses them.
+        persistent = with_secrets(persistent, self._standalone, self._system.load_plugin())
+        without_replicas = replace(persistent, replica_ports={})
         for name in self._standalone:
-            check_no_overrides(service_environ(name, self._system, "", "", "", secrets), os.environ)
+            check_no_overrides(service_environ(name, self._system, "", "", "", without_replicas), os.environ)
         reserve_ports({name: services[name] for name in self._options.managed_names}, self._reservations)
         # A service that the user starts may already be running. If it is not, no server may take its ports.
         for port in (port for name in self._excepted for port in services[name].ports):
@@ -210,7 +212,7 @@ class Supervisor:
         await self._prepare_redis_users(group)
         ports = assign_replica_ports(self._names, persistent.replica_ports, self._reservations.reserve_or_pick)
         self._update_state(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
-        urls = await self._provision_databases(self._standalone) if self._standalone else {}
+        urls = await self._provision_databases() if self._standalone else {}
         self._record_databases(urls)
         if not self._options.provision_only:
             console = self._start_console(group) if self._options.console else None
@@ -316,13 +318,9 @@ class Supervisor:
         names = self._options.service_names if self._options.high_availability is not None else ()
         return [name for name in names if self._system.services[name].deploy.simulates]
 
-    async def _provision_databases(self, names: tuple[str, ...]) -> Mapping[str, DatabaseUrls]:
-        suffix = (
-            f"_{self._state.persistent.port_offset}"
-            if self._options.postgres_url and self._state.persistent.port_offset
-            else ""
-        )
-        persistent = self._save_secrets(with_secrets(self._state.persistent, names, self._system.load_plugin()))
+    async def _provision_databases(self) -> Mapping[str, DatabaseUrls]:
+        persistent = self._state.persistent
+        suffix = f"_{persistent.port_offset}" if self._options.postgres_url and persistent.port_offset else ""
         specs = [
             DatabaseSpec(
                 name,
@@ -330,7 +328,7 @@ class Supervisor:
                 persistent.role_passwords[name],
                 persistent.owner_passwords[name],
             )
-            for name in names
+            for name in self._standalone
         ]
         outside = self._simulators_outside_cluster()
         urls = await provision_databases(
