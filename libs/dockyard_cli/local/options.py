@@ -109,6 +109,15 @@ class PlatformOptions:
         """The names of the services that the supervisor starts."""
         return tuple(name for name in self.service_names if name not in (*self.excepted, *self.embedded_names))
 
+    @property
+    def process_names(self) -> list[str]:
+        """The name of each service process that the supervisor starts, such as `trips`, `trips-2` and `trips-3`."""
+        return [
+            f"{name}-{number}" if number > 1 else name
+            for name in self.managed_names
+            for number in range(1, self.replicas.get(name, 1) + 1)
+        ]
+
     def get_database_url(self, name: str) -> str:
         """Return the database URL that the user has set for an embedded service, or an empty string."""
         service = self.system.services[name]

@@ -33,7 +33,6 @@ from dockyard_cli.local.service_config import (
     PORT_OFFSET_STEP,
     find_free_offset,
     process_environ,
-    process_names,
     with_replicas,
 )
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
@@ -153,7 +152,7 @@ class LocalPlatform(TokenSource):
                 )
         if options.high_availability is not None and not self.state.persistent.cluster_nodes:
             raise HostEnvironmentError(f"{self._home.path} is already up without --ha: choose another with --home")
-        if options.replicas and running != {*process_names(options.managed_names, options.replicas)}:
+        if options.replicas and running != {*options.process_names}:
             raise HostEnvironmentError(
                 f"{self._home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
             )

@@ -16,7 +16,7 @@ from dockyard_cli.credentials import TOKEN_ENV
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres, redis, redis_users
 from dockyard_cli.local.child_process import ChildProcessSpec, check_reachable, server_user, start_child
-from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV
+from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV, PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS, Process, SupervisedProcessSpec
@@ -199,22 +199,18 @@ def service_spec(
     name: str,
     service: ServiceSpec,
     home: PlatformHomeDirectory,
+    options: PlatformOptions,
     environ: Callable[[], Mapping[str, str]],
-    processes: int = 1,
-    entry_point: Sequence[str] = (),
-    *,
-    should_fork: Callable[[], bool] = lambda: False,
-    development: bool = False,
+    should_fork: Callable[[], bool],
 ) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping one replica of a service.
 
-    `environ` and `should_fork` are called at every start. `processes` is the number of service processes that start
-    concurrently, and scales the readiness timeout because they share the CPU. For `entry_point` and `development`, see
-    `PlatformOptions`.
+    `environ` and `should_fork` are called at every start. The readiness timeout grows with the number of service
+    processes, because they start concurrently and share the CPU.
     """
-    if entry_point:
+    if entry_point := options.entry_points.get(service.name):
         module = [*entry_point, service.package]
-    elif development:
+    elif options.development:
         module = ["dockyard_cli.development.run_service", str(home.path), service.name]
     else:
         module = ["dockyard", service.package]
@@ -245,8 +241,9 @@ def service_spec(
         liveness_probe=lambda: _is_healthy(service.http_port),
         stop_signals=((signal.SIGINT, stop_seconds),),
         drain_signals=((signal.SIGTERM, delay_seconds + stop_seconds),),
-        ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / PROCESSES_PER_READY_TIMEOUT),
-        retries_failed_start=not development,
+        ready_timeout_seconds=READY_TIMEOUT_SECONDS
+        * max(1.0, len(options.process_names) / PROCESSES_PER_READY_TIMEOUT),
+        retries_failed_start=not options.development,
         # The services spend their start on imports. Polling more often would only compete with them for CPU.
         ready_poll_seconds=0.05,
     )

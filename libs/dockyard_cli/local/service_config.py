@@ -18,15 +18,6 @@ PORT_OFFSET_STEP = 40
 PORT_SETTINGS = ("http_port", "admin_http_port", "grpc_port", "internal_grpc_port")
 
 
-def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
-    """Return the process name of each replica of `services`, such as `trips`, `trips-2` and `trips-3`."""
-    return [
-        f"{name}-{number}" if number > 1 else name
-        for name in services
-        for number in range(1, replicas.get(name, 1) + 1)
-    ]
-
-
 def service_name(process: str) -> str:
     return process.partition("-")[0]
 

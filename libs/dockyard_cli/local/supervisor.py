@@ -61,7 +61,6 @@ from dockyard_cli.local.service_config import (
     check_no_overrides,
     find_free_offset,
     process_environ,
-    process_names,
     service_environ,
     service_name,
     with_replicas,
@@ -110,7 +109,7 @@ class Supervisor:
         self._cluster_stages: list[list[RestartingProcessMonitor]] = []
         self._excepted = [name for name in options.service_names if name not in options.managed_names]
         self._standalone = tuple(name for name in options.service_names if name not in options.embedded_names)
-        self._names = process_names(options.managed_names, options.replicas)
+        self._names = options.process_names
         self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
         self._environ_once: dict[str, dict[str, str]] = {}
         self._state = RecordedPlatformState()
@@ -355,22 +354,11 @@ class Supervisor:
         all_processes = with_replicas(self._system.services_at(persistent.port_offset), persistent.replica_ports)
         if self._names:
             self._report("starting " + ", ".join(self._names))
-        monitors = [
-            self._start_monitor(
-                group,
-                service_spec(
-                    name,
-                    all_processes[name],
-                    self._home,
-                    partial(self._next_environ, name),
-                    len(self._names),
-                    self._options.entry_points.get(service_name(name), ()),
-                    should_fork=self._should_fork,
-                    development=self._options.development,
-                ),
-            )
-            for name in self._names
-        ]
+        monitors = []
+        for name in self._names:
+            environ = partial(self._next_environ, name)
+            spec = service_spec(name, all_processes[name], self._home, self._options, environ, self._should_fork)
+            monitors.append(self._start_monitor(group, spec))
         for monitor in monitors:
             if self._options.development:
                 self._on_change(monitor.name, RecordedProcessState("starting"))

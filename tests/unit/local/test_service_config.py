@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from dockyard_cli.cli import create_app
 from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.preflight import with_credentials
 from dockyard_cli.local.process_monitor import READY_TIMEOUT_SECONDS
@@ -141,9 +142,10 @@ def test_overriding_a_managed_variable_is_rejected() -> None:
 
 
 def test_ready_timeout_scales_with_the_process_count(tmp_path: Path) -> None:
-    order = SHOP.services_at(0)["order"]
-    specs = [
-        service_spec("order", order, PlatformHomeDirectory(tmp_path), dict, times * PROCESSES_PER_READY_TIMEOUT)
-        for times in (1, 2)
-    ]
+    specs = []
+    for count in (PROCESSES_PER_READY_TIMEOUT, 2 * PROCESSES_PER_READY_TIMEOUT):
+        options = PlatformOptions(services=("order",), replicas={"order": count}, system=SHOP)
+        specs.append(
+            service_spec("order", SHOP.services["order"], PlatformHomeDirectory(tmp_path), options, dict, bool)
+        )
     assert [spec.ready_timeout_seconds for spec in specs] == [READY_TIMEOUT_SECONDS, 2 * READY_TIMEOUT_SECONDS]
