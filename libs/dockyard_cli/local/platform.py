@@ -29,12 +29,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import startup_error_line, wait_until
 from dockyard_cli.local.processes import find_orphans, send_signal, terminate_orphans, wait_for_exit
-from dockyard_cli.local.service_config import (
-    PORT_OFFSET_STEP,
-    find_free_offset,
-    process_environ,
-    with_replicas,
-)
+from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset, list_processes, process_environ
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
 from dockyard_cli.local.supervisor_launcher import SupervisorArgs, launch_supervisor
 from dockyard_cli.remote_deployment import ServiceAddress
@@ -210,7 +205,8 @@ class LocalPlatform(TokenSource):
     @property
     def processes(self) -> Mapping[str, ServiceSpec]:
         """All service processes by name, with their ports. Additional replicas are named like `trips-2`."""
-        return with_replicas(self.services, self.state.persistent.replica_ports)
+        current = self.state
+        return list_processes(current.system, current.persistent) if current.system else {}
 
     def replicas(self, name: str) -> Mapping[str, ServiceSpec]:
         """Return the processes of the service `name`, with their ports, by process name."""

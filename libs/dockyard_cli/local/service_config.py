@@ -33,18 +33,15 @@ def assign_replica_ports(
     return {name: [choose(port) for port in previous.get(name, [0] * len(PORT_SETTINGS))] for name in replicas}
 
 
-def with_replicas(services: Mapping[str, ServiceSpec], ports: Mapping[str, Sequence[int]]) -> Mapping[str, ServiceSpec]:
-    """Return the services plus an entry for each additional replica, with that replica's own ports."""
-    return {
-        **services,
-        **{name: _with_ports(services[service_name(name)], *assigned) for name, assigned in ports.items()},
-    }
-
-
-def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, internal_grpc: int) -> ServiceSpec:
-    return replace(
-        service, http_port=http, admin_http_port=admin_http, grpc_port=grpc, internal_grpc_port=internal_grpc
-    )
+def list_processes(system: System, persistent: PersistentPortsAndSecrets) -> Mapping[str, ServiceSpec]:
+    """Return an instance's services, and an entry for each additional replica with that replica's own ports."""
+    processes = dict(system.services_at(persistent.port_offset))
+    for name, (http, admin, grpc, internal) in persistent.replica_ports.items():
+        first = processes[service_name(name)]
+        processes[name] = replace(
+            first, http_port=http, admin_http_port=admin, grpc_port=grpc, internal_grpc_port=internal
+        )
+    return processes
 
 
 def find_free_offset(system: System, start: int, ignored: Collection[str] = ()) -> int:
@@ -74,7 +71,7 @@ def service_environ(
     persistent: PersistentPortsAndSecrets,
 ) -> dict[str, str]:
     """Build the environment variables that the supervisor manages for a process: ports, servers, secrets and peers."""
-    processes = with_replicas(system.services_at(persistent.port_offset), persistent.replica_ports)
+    processes = list_processes(system, persistent)
     service = processes[name]
     settings: dict[str, object] = {port: number for port in PORT_SETTINGS if (number := getattr(service, port))}
     settings["database_url"] = database_url

@@ -60,10 +60,10 @@ from dockyard_cli.local.service_config import (
     assign_replica_ports,
     check_no_overrides,
     find_free_offset,
+    list_processes,
     process_environ,
     service_environ,
     service_name,
-    with_replicas,
 )
 from dockyard_cli.local.state import (
     DatabaseUrls,
@@ -350,8 +350,7 @@ class Supervisor:
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
         """Start all service processes concurrently, and wait until they are ready, except in development."""
-        persistent = self._state.persistent
-        all_processes = with_replicas(self._system.services_at(persistent.port_offset), persistent.replica_ports)
+        all_processes = list_processes(self._system, self._state.persistent)
         if self._names:
             self._report("starting " + ", ".join(self._names))
         monitors = []
