@@ -30,7 +30,7 @@ from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import startup_error_line, wait_until
 from dockyard_cli.local.processes import find_orphans, send_signal, terminate_orphans, wait_for_exit
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset, list_processes, process_environ
-from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
+from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState, StopOrRestartRequest
 from dockyard_cli.local.supervisor_launcher import SupervisorArgs, launch_supervisor
 from dockyard_cli.remote_deployment import ServiceAddress
 from dockyard_cli.system import HOST, ServiceSpec, System
@@ -325,7 +325,8 @@ class LocalPlatform(TokenSource):
                 Wait for that with `wait_ready(name, not_pid=pid)`.
         """
         environ_once = self.processes[name].to_environ({"failpoint": failpoint}) if failpoint else {}
-        self._send_request(name, should_run=True, environ=environ, environ_once=environ_once)
+        extra = None if environ is None else dict(environ)
+        self._send_request(name, StopOrRestartRequest(should_run=True, environ=extra, environ_once=environ_once))
         return self.wait_ready(name)
 
     def rolling_restart(self, name: str) -> int:
@@ -338,7 +339,7 @@ class LocalPlatform(TokenSource):
         """
         previous, log = self.process_state(name).process, self._home.log(name)
         log_bytes = log.stat().st_size if log.exists() else 0
-        self._send_request(name, should_run=True, rolling=True, timeout_seconds=ROLLING_RESTART_TIMEOUT_SECONDS)
+        self._send_request(name, StopOrRestartRequest(should_run=True, rolling=True))
         pid = self.wait_ready(name)
         if previous is not None and pid == previous.pid:
             raise UnavailableError(
@@ -349,33 +350,22 @@ class LocalPlatform(TokenSource):
 
     def start(self, name: str) -> None:
         """Start a service that is stopped, without waiting until it is ready."""
-        self._send_request(name, should_run=True)
+        self._send_request(name, StopOrRestartRequest(should_run=True))
 
     def stop(self, name: str) -> None:
         """Stop a service gracefully. It stays down until `start` or `restart` is called."""
-        self._send_request(name, should_run=False)
+        self._send_request(name, StopOrRestartRequest(should_run=False))
 
-    def _send_request(
-        self,
-        name: str,
-        *,
-        should_run: bool,
-        environ: Mapping[str, str] | None = None,
-        environ_once: Mapping[str, str] | None = None,
-        rolling: bool = False,
-        timeout_seconds: float = READY_TIMEOUT_SECONDS,
-    ) -> None:
-        """Send a stop or restart request to the supervisor, and wait until the supervisor has applied it."""
+    def _send_request(self, name: str, request: StopOrRestartRequest) -> None:
+        """Send a request to the supervisor with the next serial, and wait until it has been applied."""
         self.process_state(name)
         all_requests = state.load_requests(self._home)
         serial = all_requests[name].serial + 1 if name in all_requests else 1
-        request = state.StopOrRestartRequest(
-            serial, should_run, None if environ is None else dict(environ), dict(environ_once or {}), rolling
-        )
-        state.save_requests(self._home, all_requests | {name: request})
+        state.save_requests(self._home, all_requests | {name: replace(request, serial=serial)})
         supervisor = self.state.supervisor
         if supervisor is None or not send_signal(supervisor, signal.SIGUSR1):
             raise UnavailableError(f"the platform in {self._home.path} is not up")
+        timeout_seconds = ROLLING_RESTART_TIMEOUT_SECONDS if request.rolling else READY_TIMEOUT_SECONDS
         self._wait(lambda: self.process_state(name).serial >= serial, timeout_seconds, f"{name} has not stopped")
 
     def wait_ready(self, name: str, *, not_pid: int = 0, timeout_seconds: float = READY_TIMEOUT_SECONDS) -> int:

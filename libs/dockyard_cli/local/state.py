@@ -218,8 +218,8 @@ class StopOrRestartRequest:
         rolling: True to keep the old process running until its replacement is ready.
     """
 
-    serial: int
-    should_run: bool
+    serial: int = 0
+    should_run: bool = True
     environ: dict[str, str] | None = None
     environ_once: dict[str, str] = field(default_factory=dict)
     rolling: bool = False
