@@ -5,7 +5,7 @@ from enum import StrEnum
 
 from dockyard.clock import Clock
 from dockyard.errors import NotFoundError
-from dockyard.process.liveness import ProcessIdentity, is_alive
+from dockyard.process.liveness import ProcessIdentity
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.processes import send_signal
 
@@ -25,10 +25,7 @@ def find_service_process(platform: LocalPlatform, name: str) -> ProcessIdentity:
     """Return the process of a service or of one of its replicas. Raises `NotFoundError` unless it is running."""
     if name not in platform.processes:
         raise NotFoundError(f"there is no service process {name[:40]!r}: choose from {', '.join(platform.processes)}")
-    process = platform.process_state(name).process
-    if process is None or not is_alive(process):
-        raise NotFoundError(f"{name} is not running")
-    return process
+    return platform.live_process(name)
 
 
 async def inject(process: ProcessIdentity, fault: Fault, seconds: float, clock: Clock) -> None:

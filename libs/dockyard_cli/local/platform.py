@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from dockyard.clock import Clock, SystemClock, random_fraction
+from dockyard.clock import SystemClock, random_fraction
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.process.liveness import ProcessIdentity, is_alive
 from dockyard_cli.credentials import TokenSource, bearer_headers, with_admin_scheme
@@ -61,22 +61,18 @@ class LocalPlatform(TokenSource):
     that started the platform.
     """
 
-    def __init__(self, home: PlatformHomeDirectory, clock: Clock) -> None:
-        self._home = home
-        self._clock = clock
+    def __init__(self, home: PlatformHomeDirectory) -> None:
+        self.home = home
+        self._clock = SystemClock()
         self._supervisor: subprocess.Popen[bytes] | None = None
 
     @classmethod
-    def open(cls, home: Path | None = None, clock: Clock | None = None) -> "LocalPlatform":
+    def open(cls, home: Path | None = None) -> "LocalPlatform":
         """Return a handle for the local platform in the data directory `home`, or in the default directory.
 
         Nothing is started, and the directory need not exist yet.
         """
-        return cls(PlatformHomeDirectory((home or default_home()).absolute()), clock or SystemClock())
-
-    @property
-    def home(self) -> PlatformHomeDirectory:
-        return self._home
+        return cls(PlatformHomeDirectory((home or default_home()).absolute()))
 
     @property
     def state(self) -> RecordedPlatformState:
@@ -85,7 +81,7 @@ class LocalPlatform(TokenSource):
         Raises:
             HostEnvironmentError: If the state file cannot be read.
         """
-        return state.load(self._home)
+        return state.load(self.home)
 
     def is_up(self) -> bool:
         """Return whether the local platform's process supervisor is alive. The services may still be starting."""
@@ -111,7 +107,7 @@ class LocalPlatform(TokenSource):
             HostEnvironmentError: If the platform cannot be started.
         """
         options = options or PlatformOptions.from_environ()
-        process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
+        process = launch_supervisor(self.home, SupervisorArgs(options, stop_with_parent), report)
         if process is None:
             self._attach(options)
             return False
@@ -129,27 +125,27 @@ class LocalPlatform(TokenSource):
         running = {name for name in self.state.running if name in self.processes}
         if not self.is_up():
             raise HostEnvironmentError(
-                f"a concurrent start in {self._home.path} failed (see {self._home.log('supervisor')}): try again"
+                f"a concurrent start in {self.home.path} failed (see {self.home.log('supervisor')}): try again"
             )
         system = self.state.system
         if system is not None and system.name != options.system.name:
-            raise HostEnvironmentError(f"{self._home.path} is already up with the system {system.name}: check --home")
+            raise HostEnvironmentError(f"{self.home.path} is already up with the system {system.name}: check --home")
         self.check_services(options.system)
         if options.port_offset not in (None, offset):
             raise HostEnvironmentError(
-                f"{self._home.path} is already up with port offset {offset}: run `dockyard down` first, "
+                f"{self.home.path} is already up with port offset {offset}: run `dockyard down` first, "
                 f"or start another instance with --home"
             )
         for name in options.embedded_names:
             if options.get_database_url(name) not in ("", self.database_urls.get(name)):
                 raise HostEnvironmentError(
-                    f"{self._home.path} is already up with another database for {name}: run `dockyard down` first"
+                    f"{self.home.path} is already up with another database for {name}: run `dockyard down` first"
                 )
         if options.high_availability is not None and not self.state.persistent.cluster_nodes:
-            raise HostEnvironmentError(f"{self._home.path} is already up without --ha: choose another with --home")
+            raise HostEnvironmentError(f"{self.home.path} is already up without --ha: choose another with --home")
         if options.replicas and running != {*options.process_names}:
             raise HostEnvironmentError(
-                f"{self._home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
+                f"{self.home.path} is already up with {', '.join(sorted(running))}: run `dockyard down` first"
             )
 
     def check_services(self, system: System) -> None:
@@ -178,12 +174,12 @@ class LocalPlatform(TokenSource):
             send_signal(supervisor, signal.SIGKILL)
         self._reap_supervisor()
         current = self.state
-        leftovers = find_orphans(self._home, current)
-        terminate_orphans(self._home, current, self._clock)
+        leftovers = find_orphans(self.home, current)
+        terminate_orphans(self.home, current, self._clock)
         if current.phase != "down":
             # If the disk is full, the stale state file stays. It only lists processes that have exited.
             with suppress(HostEnvironmentError):
-                state.save(self._home, current.stopped())
+                state.save(self.home, current.stopped())
         return signalled or bool(leftovers)
 
     def _reap_supervisor(self) -> None:
@@ -283,7 +279,7 @@ class LocalPlatform(TokenSource):
         if name in current.excepted:
             raise NotFoundError(f"you start {name} yourself, so stop, restart or signal it there")
         if name not in current.running:
-            raise NotFoundError(f"the instance in {self._home.path} has no process named {name}")
+            raise NotFoundError(f"the instance in {self.home.path} has no process named {name}")
         return current.running[name]
 
     def pid(self, name: str) -> int:
@@ -292,9 +288,10 @@ class LocalPlatform(TokenSource):
         Raises:
             NotFoundError: If the process is not running.
         """
-        return self._live_process(name).pid
+        return self.live_process(name).pid
 
-    def _live_process(self, name: str) -> ProcessIdentity:
+    def live_process(self, name: str) -> ProcessIdentity:
+        """Return a service or server process. Raises `NotFoundError` unless it is running."""
         process = self.process_state(name).process
         if process is None or not is_alive(process):
             raise NotFoundError(f"{name} is not running")
@@ -310,7 +307,7 @@ class LocalPlatform(TokenSource):
         Raises:
             NotFoundError: If the process is not running.
         """
-        process = self._live_process(name)
+        process = self.live_process(name)
         if not send_signal(process, signum):
             raise NotFoundError(f"{name} exited before the signal was sent")
         return process.pid
@@ -337,7 +334,7 @@ class LocalPlatform(TokenSource):
         Raises:
             UnavailableError: If the new process does not become ready. The old one keeps running.
         """
-        previous, log = self.process_state(name).process, self._home.log(name)
+        previous, log = self.process_state(name).process, self.home.log(name)
         log_bytes = log.stat().st_size if log.exists() else 0
         self._send_request(name, StopOrRestartRequest(should_run=True, rolling=True))
         pid = self.wait_ready(name)
@@ -359,12 +356,12 @@ class LocalPlatform(TokenSource):
     def _send_request(self, name: str, request: StopOrRestartRequest) -> None:
         """Send a request to the supervisor with the next serial, and wait until it has been applied."""
         self.process_state(name)
-        all_requests = state.load_requests(self._home)
+        all_requests = state.load_requests(self.home)
         serial = all_requests[name].serial + 1 if name in all_requests else 1
-        state.save_requests(self._home, all_requests | {name: replace(request, serial=serial)})
+        state.save_requests(self.home, all_requests | {name: replace(request, serial=serial)})
         supervisor = self.state.supervisor
         if supervisor is None or not send_signal(supervisor, signal.SIGUSR1):
-            raise UnavailableError(f"the platform in {self._home.path} is not up")
+            raise UnavailableError(f"the platform in {self.home.path} is not up")
         timeout_seconds = ROLLING_RESTART_TIMEOUT_SECONDS if request.rolling else READY_TIMEOUT_SECONDS
         self._wait(lambda: self.process_state(name).serial >= serial, timeout_seconds, f"{name} has not stopped")
 
@@ -386,7 +383,7 @@ class LocalPlatform(TokenSource):
 
     def _wait(self, condition: Callable[[], bool], timeout_seconds: float, message: str) -> None:
         if not wait_until(condition, self._clock, timeout_seconds):
-            raise UnavailableError(f"{message} after {timeout_seconds:.0f} s; see {self._home.logs}")
+            raise UnavailableError(f"{message} after {timeout_seconds:.0f} s; see {self.home.logs}")
 
 
 @contextmanager
