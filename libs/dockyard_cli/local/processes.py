@@ -7,9 +7,10 @@ A process is identified by pid and start time, because pids are reused, or by it
 import os
 import signal
 import sys
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Collection, Mapping
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from dockyard.clock import Clock
@@ -36,35 +37,22 @@ class ProcessTreeUsage:
 
 def send_signal(process: ProcessIdentity, signum: int) -> bool:
     """Send a signal to a process, guarding against pid reuse. Return False if the process has exited."""
-    with _open_pidfd(process.pid) as pidfd:
+    with ExitStack() as stack:
+        send = partial(os.kill, process.pid)
+        # A pidfd refers to the process even if its pid is reused. Some builds of Python, such as conda's, lack these
+        # functions. Opening fails if the process has exited, the kernel is older than 5.3, or seccomp forbids it.
+        if hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal"):
+            with suppress(OSError):
+                pidfd = os.pidfd_open(process.pid)
+                stack.callback(os.close, pidfd)
+                send = partial(signal.pidfd_send_signal, pidfd)
         if not is_alive(process):
             return False
         try:
-            if pidfd is None:
-                os.kill(process.pid, signum)
-            else:
-                signal.pidfd_send_signal(pidfd, signum)
+            send(signum)
         except ProcessLookupError:
             return False
     return True
-
-
-@contextmanager
-def _open_pidfd(pid: int) -> Iterator[int | None]:
-    """Open a pidfd, which refers to the process even if its pid is reused. Yields None where that is not possible."""
-    # Some Linux builds of Python, such as conda's, lack these functions.
-    if not (hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal")):
-        yield None
-        return
-    try:
-        pidfd = os.pidfd_open(pid)
-    except OSError:  # The process has exited, the kernel is older than 5.3, or a seccomp filter forbids the call.
-        yield None
-        return
-    try:
-        yield pidfd
-    finally:
-        os.close(pidfd)
 
 
 def wait_for_exit(
