@@ -28,7 +28,7 @@ from dockyard_cli.local import state
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard_cli.local.polling import startup_error_line, wait_until
-from dockyard_cli.local.processes import find_orphans, send_signal, terminate_orphans, wait_for_exit
+from dockyard_cli.local.processes import send_signal, terminate_orphans, wait_for_exit
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset, list_processes, process_environ
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState, StopOrRestartRequest
 from dockyard_cli.local.supervisor_launcher import SupervisorArgs, launch_supervisor
@@ -174,13 +174,12 @@ class LocalPlatform(TokenSource):
             send_signal(supervisor, signal.SIGKILL)
         self._reap_supervisor()
         current = self.state
-        leftovers = find_orphans(self.home, current)
-        terminate_orphans(self.home, current, self._clock)
+        had_orphans = terminate_orphans(self.home, current, self._clock)
         if current.phase != "down":
             # If the disk is full, the stale state file stays. It only lists processes that have exited.
             with suppress(HostEnvironmentError):
                 state.save(self.home, current.stopped())
-        return signalled or bool(leftovers)
+        return signalled or had_orphans
 
     def _reap_supervisor(self) -> None:
         """Wait for the process supervisor to exit, if it was started through this platform handle."""

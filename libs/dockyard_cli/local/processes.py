@@ -7,7 +7,7 @@ A process is identified by pid and start time, because pids are reused, or by it
 import os
 import signal
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -22,8 +22,6 @@ from dockyard_cli.local.state import RecordedPlatformState
 
 # Fields of /proc/PID/stat after the command name (proc(5)).
 _PPID, _UTIME, _STIME = 1, 11, 12
-# Only PostgreSQL is shut down gracefully. The other processes are safe to kill.
-POSTGRES_STOP_TIMEOUT_SECONDS = 20.0
 KILL_TIMEOUT_SECONDS = 5.0
 
 
@@ -97,20 +95,17 @@ def _resident_pages(pid: int, *, with_shared: bool) -> int:
     return int(resident) - (0 if with_shared else int(shared))
 
 
-def find_orphans(home: PlatformHomeDirectory, state: RecordedPlatformState) -> Mapping[str, ProcessIdentity]:
-    """Return the processes in the platform's state file that are still alive, and a cluster's servers, by name."""
+def terminate_orphans(home: PlatformHomeDirectory, state: RecordedPlatformState, clock: Clock) -> bool:
+    """Terminate the processes in the state file and a cluster's servers, and wait. Return False if none was alive."""
     recorded = {name: entry.process for name, entry in state.running.items()}
     if state.persistent.cluster_nodes:
         recorded |= {f"postgres-{data.parent.name}": postgres.find_server(data) for data in home.path.glob("*/data")}
-    return {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
-
-
-def terminate_orphans(home: PlatformHomeDirectory, state: RecordedPlatformState, clock: Clock) -> None:
-    """Terminate all processes in the local platform's state file, and wait for them to exit."""
-    remaining = find_orphans(home, state)
+    remaining = {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
+    # Only PostgreSQL is shut down gracefully. The other processes are safe to kill.
     for name, process in remaining.items():
         send_signal(process, signal.SIGINT if name.partition("-")[0] == "postgres" else signal.SIGKILL)
-    for seconds, signum in ((POSTGRES_STOP_TIMEOUT_SECONDS, signal.SIGQUIT), (KILL_TIMEOUT_SECONDS, signal.SIGKILL)):
+    for seconds, signum in ((postgres.STOP_TIMEOUT_SECONDS, signal.SIGQUIT), (KILL_TIMEOUT_SECONDS, signal.SIGKILL)):
         for process in wait_for_exit(remaining.values(), clock, seconds):
             send_signal(process, signum)
     wait_for_exit(remaining.values(), clock, KILL_TIMEOUT_SECONDS)
+    return bool(remaining)
