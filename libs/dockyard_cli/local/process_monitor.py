@@ -123,15 +123,11 @@ class RestartingProcessMonitor:
         self._stopped = asyncio.Event()
         self._stopped.set()
         self._process: Process | None = None
-        self._failed_starts = 0
         self._consecutive_crashes = 0
         self._probed_at = -PROBE_INTERVAL_SECONDS
         self._context_switches = 0
+        self.name = spec.name
         self.state = RecordedProcessState("stopped")
-
-    @property
-    def name(self) -> str:
-        return self._spec.name
 
     async def wait_first_ready(self) -> None:
         """Wait until the monitored process has become ready for the first time."""
@@ -190,8 +186,11 @@ class RestartingProcessMonitor:
         Raises:
             HostEnvironmentError: If the process has never been ready and must not be retried.
         """
-        if not self._was_ready.is_set():
-            self._record_failed_start(exit_reason, code)
+        exits = self.state.restarts + 1
+        if not self._was_ready.is_set() and (code in FATAL_EXIT_CODES or exits >= START_ATTEMPTS_MAX):
+            raise HostEnvironmentError(
+                f"{self.name} failed to start ({exit_reason}): {last_error_line(self._spec.log)} (see {self._spec.log})"
+            )
         uptime = round(self._clock.monotonic() - started_at, 3)
         self._consecutive_crashes = self._spec.restart_policy.count_consecutive_crashes(
             self._consecutive_crashes, uptime
@@ -201,7 +200,7 @@ class RestartingProcessMonitor:
             "restarting child process",
             extra={"child_process": self.name, "exit": exit_reason, "uptime_seconds": uptime, "delay_seconds": delay},
         )
-        self._set_phase("restarting", process=None, last_exit=exit_reason, restarts=self.state.restarts + 1)
+        self._set_phase("restarting", process=None, last_exit=exit_reason, restarts=exits)
         await self._clock.sleep(delay)
 
     async def _wait_for_exit(self, process: Process) -> tuple[int, str]:
@@ -277,13 +276,6 @@ class RestartingProcessMonitor:
             await self._clock.sleep(self._spec.ready_poll_seconds)
         return False
 
-    def _record_failed_start(self, exit_reason: str, code: int | None) -> None:
-        self._failed_starts += 1
-        if code in FATAL_EXIT_CODES or self._failed_starts >= START_ATTEMPTS_MAX:
-            raise HostEnvironmentError(
-                f"{self.name} failed to start ({exit_reason}): {last_error_line(self._spec.log)} (see {self._spec.log})"
-            )
-
     async def stop(self) -> None:
         """Stop the monitored child process without restarting it, gracefully if possible, and wait for its exit."""
         self._should_run.clear()
@@ -324,8 +316,7 @@ class RestartingProcessMonitor:
         # Let `run` finish its current iteration, including any backoff delay, before the next start.
         await self._stopped.wait()
         self._consecutive_crashes = 0
-        self.state = replace(self.state, serial=serial)
-        self._set_phase("starting" if should_run else "stopped")
+        self._set_phase("starting" if should_run else "stopped", serial=serial)
         if should_run:
             self._should_run.set()
 
