@@ -21,7 +21,7 @@ from dockyard_cli.local.child_process import (
     start_child,
 )
 from dockyard_cli.local.polling import last_error_line
-from dockyard_cli.local.server_executables import read_version, search_directories
+from dockyard_cli.local.server_executables import find_executables, read_version
 from dockyard_cli.system import HOST
 
 MAJOR_VERSION_MIN = 14
@@ -111,22 +111,16 @@ def find_binaries(search_path: str, *, major: int | None = None) -> PostgresBina
 
 def find_installations(search_path: str) -> Iterator[PostgresBinaries]:
     """Yield every PostgreSQL installation that has both `initdb` and `postgres`, in order of preference."""
-    for directory in dict.fromkeys(
-        filter(None, map(_resolve_bin_directory, search_directories("postgres", search_path)))
-    ):
+    servers = filter(_has_own_initdb, find_executables("postgres", search_path))
+    for directory in dict.fromkeys(server.resolve().parent for server in servers):
         if version := _VERSION.search(read_version(directory / "postgres")):
             yield PostgresBinaries(directory, int(version[1]))
 
 
-def _resolve_bin_directory(directory: Path) -> Path | None:
-    """Return the real directory of `initdb` and `postgres`, following symlinks.
-
-    The result is None if one of them is missing, or if they belong to different installations.
-    """
-    if not all(os.access(directory / name, os.X_OK) for name in ("initdb", "postgres")):
-        return None
-    server = (directory / "postgres").resolve().parent
-    return server if (directory / "initdb").resolve().parent == server else None
+def _has_own_initdb(server: Path) -> bool:
+    """Return whether there is an `initdb` next to `server` that, following symlinks, is of the same installation."""
+    initdb = server.with_name("initdb")
+    return os.access(initdb, os.X_OK) and initdb.resolve().parent == server.resolve().parent
 
 
 def ensure_accessible(binaries: PostgresBinaries, user: OsUser | None, copy_dir: Path) -> PostgresBinaries:
@@ -198,16 +192,7 @@ def _initdb(binaries: PostgresBinaries, config: PostgresConfig, data: Path, pass
         *([] if sync else ["--no-sync"]),
         str(data),
     ]
-    process = start_child(
-        ChildProcessSpec(
-            argv=[binaries.path("initdb"), *arguments],
-            log=config.log,
-            parent_death_signal=signal.SIGKILL,
-            environ=_environ(),
-            directory=data,
-            user=config.user,
-        )
-    )
+    process = _start([binaries.path("initdb"), *arguments], data, config, signal.SIGKILL)
     if process.wait(INITDB_TIMEOUT_SECONDS) != 0:
         raise HostEnvironmentError(
             f"initdb could not create {config.data}: {last_error_line(config.log)} (see {config.log})"
@@ -219,16 +204,7 @@ def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subpr
     _fix_stale_pid_file(config.data / PID_FILE)
     settings = SETTINGS | dict(config.settings) | {"port": str(config.port)}
     options = [f"--{name}={value}" for name, value in settings.items()]
-    return start_child(
-        ChildProcessSpec(
-            argv=[binaries.path("postgres"), "-D", str(config.data), *options],
-            log=config.log,
-            parent_death_signal=signal.SIGINT,
-            environ=_environ(),
-            directory=config.data,
-            user=config.user,
-        )
-    )
+    return _start([binaries.path("postgres"), "-D", str(config.data), *options], config.data, config, signal.SIGINT)
 
 
 def _fix_stale_pid_file(pid_file: Path) -> None:
@@ -265,6 +241,9 @@ def accepts_connections(data: Path, pid: int) -> bool:
     return len(lines) >= 8 and lines[0].strip() == str(pid) and lines[7].strip() == "ready"
 
 
-def _environ() -> dict[str, str]:
-    """Return a minimal environment for PostgreSQL, so that an inherited PGDATA or locale cannot affect it."""
-    return {"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"}
+def _start(
+    argv: list[str], data: Path, config: PostgresConfig, parent_death_signal: signal.Signals
+) -> "subprocess.Popen[bytes]":
+    """Start a PostgreSQL program in a minimal environment, so that an inherited PGDATA or locale cannot affect it."""
+    environ = {"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"}
+    return start_child(ChildProcessSpec(argv, config.log, parent_death_signal, environ, data, config.user))
