@@ -86,33 +86,20 @@ def fetch_health(url: str) -> ServiceHealthMetrics | None:
 
 def parse_health(metrics: str) -> ServiceHealthMetrics:
     """Extract a service's health indicators from metrics in the Prometheus text format."""
-    labels = {
-        names.METRIC_LAG_SECONDS: "component",
-        names.METRIC_PARKED_ITEMS: "component",
-        names.METRIC_BREAKER_OPEN: "peer",
-    }
-    values: dict[str, dict[str, float]] = {name: {} for name in labels}
-    lease: dict[str, float] = {}
-    for family in text_string_to_metric_families(metrics):
-        if family.name in LEASE_METRICS:
-            lease[family.name] = sum(sample.value for sample in family.samples)
-        if family.name in values:
-            values[family.name] = {sample.labels[labels[family.name]]: sample.value for sample in family.samples}
-    lag_seconds, parked, breakers = values.values()
+    samples = {family.name: family.samples for family in text_string_to_metric_families(metrics)}
+
+    def by_label(metric: str, label: str) -> dict[str, float]:
+        return {sample.labels[label]: sample.value for sample in samples.get(metric, ())}
+
+    parked, breakers = by_label(names.METRIC_PARKED_ITEMS, "component"), by_label(names.METRIC_BREAKER_OPEN, "peer")
+    token, seconds, *counts = (sum(sample.value for sample in samples.get(name, ())) for name in LEASE_METRICS)
     return ServiceHealthMetrics(
-        lag_seconds,
+        by_label(names.METRIC_LAG_SECONDS, "component"),
         {component: int(count) for component, count in parked.items() if count},
         {peer: "open" if is_open else "closed" for peer, is_open in breakers.items()},
-        _to_lease(*(lease.get(name, 0) for name in LEASE_METRICS)),
+        # A token of 0 means that the replica holds no lease.
+        ReplicaLeaseMetrics(int(token), round(seconds, 2), *map(int, counts)) if token else None,
     )
-
-
-def _to_lease(token: float, remaining_seconds: float, *counts: float) -> ReplicaLeaseMetrics | None:
-    """Build the status of a replica's saga lease from its metrics, or return None if the fencing token is 0.
-
-    A token of 0 means that the replica holds no lease.
-    """
-    return ReplicaLeaseMetrics(int(token), round(remaining_seconds, 2), *map(int, counts)) if token else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,16 +117,16 @@ class ProcessStatusReport:
 
     name: str
     phase: str
-    pid: int | None
-    ports: tuple[int, ...]
-    uptime_seconds: float
-    restarts: int
-    last_exit: str
-    cpu_seconds: float | None
-    rss_bytes: int | None
-    lag_seconds: Mapping[str, float]
-    parked: Mapping[str, int]
-    breakers: Mapping[str, str]
+    pid: int | None = None
+    ports: tuple[int, ...] = ()
+    uptime_seconds: float = 0.0
+    restarts: int = 0
+    last_exit: str = ""
+    cpu_seconds: float | None = None
+    rss_bytes: int | None = None
+    lag_seconds: Mapping[str, float] = field(default_factory=dict)
+    parked: Mapping[str, int] = field(default_factory=dict)
+    breakers: Mapping[str, str] = field(default_factory=dict)
     lease: ReplicaLeaseMetrics | None = None
 
 
@@ -232,19 +219,10 @@ def get_deployment_status(path: Path, deployment: RemoteDeployment) -> PlatformS
 
 def _unmanaged_status(name: str, ports: tuple[int, ...], health: ServiceHealthMetrics | None) -> ProcessStatusReport:
     """Return the status of a service that no supervisor runs, so that only its metrics are known."""
+    if health is None:
+        return ProcessStatusReport(name, "unreachable", ports=ports)
     return ProcessStatusReport(
-        name=name,
-        phase="unreachable" if health is None else "ready",
-        pid=None,
-        ports=ports,
-        uptime_seconds=0.0,
-        restarts=0,
-        last_exit="",
-        cpu_seconds=None,
-        rss_bytes=None,
-        lag_seconds=health.lag_seconds if health else {},
-        parked=health.parked if health else {},
-        breakers=health.breakers if health else {},
+        name, "ready", ports=ports, lag_seconds=health.lag_seconds, parked=health.parked, breakers=health.breakers
     )
 
 
