@@ -15,7 +15,7 @@ from dockyard_cli.api_client import find_platform, not_running_message
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import install_servers as installer
 from dockyard_cli.local.faults import Fault, find_service_process, inject
-from dockyard_cli.local.migrate import get_urls, migrate_all
+from dockyard_cli.local.migrate import MigrationTask, get_urls, migrate_all
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.status import PlatformStatusReport, ProcessStatusReport, get_deployment_status, get_local_status
@@ -78,7 +78,7 @@ def restart(
     callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
     names = which or [name for name in reversed(callers_first) if name in system.standalone_names]
     urls = {name: get_urls(platform.state, name) for name in names}
-    asyncio.run(migrate_all(system, urls, print_progress, instance=platform.home))
+    asyncio.run(migrate_all(MigrationTask(system, urls, instance=str(platform.home.path)), print_progress))
     pids = {}
     states = platform.state.running
     for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:

@@ -18,7 +18,7 @@ from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.development.changes import delete_bytecode, files_used_by, list_migrations, watch_files
 from dockyard_cli.development.output import MergedOutput
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local.migrate import get_urls, migrate_all
+from dockyard_cli.local.migrate import MigrationTask, get_urls, migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.state import RecordedProcessState
@@ -167,8 +167,9 @@ class DevelopmentSession:
 
     def _migrate_excepted(self, name: str) -> None:
         migrations = list_migrations(name, self._system)
+        task = MigrationTask(self._system, {name: get_urls(self._platform.state, name)})
         try:
-            asyncio.run(migrate_all(self._system, {name: get_urls(self._platform.state, name)}, self._output.report))
+            asyncio.run(migrate_all(task, self._output.report))
         except HostEnvironmentError as error:
             self._output.report(str(error), "ERROR")
         else:

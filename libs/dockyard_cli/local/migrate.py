@@ -6,17 +6,15 @@ cost of their imports. The child reads its task as JSON from standard input.
 
 import asyncio
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 import msgspec
 
 from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.forked_module import run_module_and_exit
-from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.state import DatabaseUrls, RecordedPlatformState
 from dockyard_cli.system import System
 
@@ -27,12 +25,21 @@ MIGRATED_MARKER = "migrated: "
 
 @dataclass(frozen=True, slots=True)
 class MigrationTask:
-    """The input of the child process. The fields are the arguments of `migrate_all`."""
+    """The input of the child process.
+
+    Attributes:
+        system: The system that the services belong to.
+        urls: The URLs of the databases to migrate, by service name.
+        home: The data directory to name in the error message if its databases cannot be migrated. Empty if the
+            databases are stored elsewhere.
+        instance: The data directory of the instance in which to create or update the services' Redis users, which
+            depend on their topics. Empty to leave the users as they are.
+    """
 
     system: System
     urls: dict[str, DatabaseUrls]
-    home: str
-    instance: str
+    home: str = ""
+    instance: str = ""
 
 
 def get_urls(state: RecordedPlatformState, service: str) -> DatabaseUrls:
@@ -40,30 +47,17 @@ def get_urls(state: RecordedPlatformState, service: str) -> DatabaseUrls:
     return DatabaseUrls(state.database_urls[service], state.database_owner_urls.get(service, ""))
 
 
-async def migrate_all(
-    system: System,
-    urls: Mapping[str, DatabaseUrls],
-    report: Callable[[str], None],
-    home: Path | None = None,
-    *,
-    fork: bool = False,
-    instance: PlatformHomeDirectory | None = None,
-) -> None:
-    """Run the pending schema migrations on each service database in `urls`.
+async def migrate_all(task: MigrationTask, report: Callable[[str], None], *, fork: bool = False) -> None:
+    """Run the pending schema migrations on each service database of a task.
 
     Args:
-        system: The system that the services belong to.
-        urls: The URLs of the databases to migrate, by service name.
+        task: The databases to migrate.
         report: Called with a progress message that names the migrated services, if there are any.
-        home: The data directory to name in the error message if its databases cannot be migrated. None if the
-            databases are stored elsewhere.
         fork: True to fork the child from this process, instead of starting a new interpreter.
-        instance: The instance in which to create or update the services' Redis users, which depend on their topics.
 
     Raises:
         HostEnvironmentError: If a service cannot be imported or its database cannot be migrated.
     """
-    task = MigrationTask(system, dict(urls), str(home or ""), str(instance.path if instance else ""))
     pipe = asyncio.subprocess.PIPE
     argv, inherited = [sys.executable, "-P", "-m", CHILD_MODULE], environ_without_token()
     hook = partial(run_module_and_exit, [CHILD_MODULE], inherited) if fork else None

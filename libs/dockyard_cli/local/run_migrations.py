@@ -22,7 +22,7 @@ GC_THRESHOLD = 1_000_000
 async def migrate_or_exit(system: System, name: str, urls: DatabaseUrls, home: str) -> bool:
     """Import a service and migrate its database, or exit with a one-line description of the failure.
 
-    Returns True if the schema was changed. `home` is as in `migrate_all`, or empty.
+    Returns True if the schema was changed. `home` is as in `MigrationTask`.
     """
     try:
         directory = system.import_service(name).migrations

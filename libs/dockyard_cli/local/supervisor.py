@@ -28,7 +28,7 @@ from dockyard_cli.local import logfiles, redis_users, state
 from dockyard_cli.local.database_cluster import load_cluster
 from dockyard_cli.local.database_provisioning import DatabaseSpec, database_name, provision_databases
 from dockyard_cli.local.forked_module import preload_framework
-from dockyard_cli.local.migrate import migrate_all
+from dockyard_cli.local.migrate import MigrationTask, migrate_all
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.ports import PortReservations
@@ -337,8 +337,9 @@ class Supervisor:
             admin_url = postgres_config(self._home, persistent, len(self._names)).admin_url
             urls |= await provision_databases(admin_url, [spec for spec in specs if spec.service in outside])
         if self._options.migrate and not self._options.development:
-            home = None if self._options.postgres_url else self._home.path
-            await migrate_all(self._system, urls, self._report, home, fork=self._should_fork(), instance=self._home)
+            home = str(self._home.path)
+            task = MigrationTask(self._system, urls, "" if self._options.postgres_url else home, instance=home)
+            await migrate_all(task, self._report, fork=self._should_fork())
         return urls
 
     def _record_databases(self, urls: Mapping[str, DatabaseUrls]) -> None:
