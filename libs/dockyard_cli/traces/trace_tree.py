@@ -21,13 +21,12 @@ class SpanTreeRow:
 class TraceTree:
     """The spans of one trace in depth-first order, with parents before their children.
 
-    `missing_parents` holds the ids of parent spans that were never exported: the external caller's span, and spans that
-    were open when their process was killed.
+    A span is a root if its parent was never exported, such as the external caller's span, or a span that was open when
+    its process was killed.
     """
 
     trace_id: str
     rows: tuple[SpanTreeRow, ...]
-    missing_parents: frozenset[str]
 
     @property
     def start_ns(self) -> int:
@@ -84,22 +83,21 @@ def build_tree(trace_id: str, spans: Sequence[Span]) -> TraceTree:
         children[span.parent_id].append(span)
     missing_parents = children.keys() - by_id.keys()
     roots = sorted((span for parent_id in missing_parents for span in children[parent_id]), key=_by_time)
-    return TraceTree(trace_id, tuple(_walk(roots, children)), frozenset(missing_parents - {""}))
+    return TraceTree(trace_id, tuple(_walk(roots, children)))
 
 
 def _walk(roots: Sequence[Span], children: Mapping[str, list[Span]]) -> Iterator[SpanTreeRow]:
     """Yield each span of a tree once, in depth-first order.
 
-    The walk is iterative because received spans are untrusted: their parent links may be cyclic or very deep.
+    The walk is iterative because received spans are untrusted, and may be nested very deeply. It cannot enter a cycle
+    of parent links, because each span has one parent and no root is part of a cycle.
     """
-    stack, seen = [(0, span) for span in reversed(roots)], set()
+    stack = [(0, span) for span in reversed(roots)]
     while stack:
         depth, span = stack.pop()
-        if span.span_id not in seen:
-            seen.add(span.span_id)
-            yield SpanTreeRow(depth, span)
-            child_spans = sorted(children.get(span.span_id, ()), key=_by_time, reverse=True)
-            stack.extend((depth + 1, child) for child in child_spans)
+        yield SpanTreeRow(depth, span)
+        child_spans = sorted(children.get(span.span_id, ()), key=_by_time, reverse=True)
+        stack.extend((depth + 1, child) for child in child_spans)
 
 
 def _by_time(span: Span) -> tuple[int, int]:

@@ -32,7 +32,6 @@ def test_parents_precede_children_and_siblings_sort_by_time() -> None:
     spans = [span("charge", "place", 5), span("stock", "place", 2), span("sql", "stock", 3), span("place", "customer")]
     trace = build_tree(TRACE, [*spans, spans[0]])
     assert tree(trace) == [(0, "place"), (1, "stock"), (2, "sql"), (1, "charge")]
-    assert trace.missing_parents == {"customer"}
 
 
 def test_cyclic_and_very_deep_traces_are_handled() -> None:
