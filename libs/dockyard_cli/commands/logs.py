@@ -9,6 +9,7 @@ import typer
 from dockyard.errors import InvalidRequestError
 from dockyard_cli.local import logfiles, state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
+from dockyard_cli.local.polling import pause
 from dockyard_cli.local.service_config import service_name
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_stderr, print_wrapped
 
@@ -39,11 +40,11 @@ def logs(
 
     With --json, prints one JSON object per log line.
     """
-    log_file = PlatformHomeDirectory(home).log
-    ids = [arg for arg in which or [] if ID_PATTERN.match(arg) and not log_file(arg).exists()]
+    directory = PlatformHomeDirectory(home)
+    ids = [arg for arg in which or [] if ID_PATTERN.match(arg) and not directory.log(arg).exists()]
     if len(ids) > 1:
         raise typer.BadParameter("pass only one id")
-    paths = _find_logs(home, [arg for arg in which or [] if arg not in ids])
+    paths = _find_logs(directory, [arg for arg in which or [] if arg not in ids])
     followers = {name: logfiles.LogFollower(path) for name, path in paths.items()} if follow else {}
     if ids:
         entries = logfiles.merge_by_time({name: logfiles.grep(path, ids[0]) for name, path in paths.items()})
@@ -60,11 +61,14 @@ def logs(
         print_stderr(f"no log mentions {ids[0]}: see its timeline with `dockyard tx show {ids[0]}`")
     for name, line in entries[-lines:] if lines else []:
         emit(name, line)
-    if followers:
-        logfiles.follow(followers, emit)
+    while followers:
+        for name, follower in followers.items():
+            for line in follower.read_new_lines():
+                emit(name, line)
+        pause()
 
 
-def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
+def _find_logs(home: PlatformHomeDirectory, names: list[str]) -> dict[str, Path]:
     """Return the log files of the named services or processes, by process name.
 
     A service name selects all its replicas. Without names, all services and the supervisor are selected.
@@ -72,18 +76,17 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
     Raises:
         InvalidRequestError: If there are no logs, or a name has no log file.
     """
-    available = {path.stem: path for path in sorted(PlatformHomeDirectory(home).logs.glob("*.log"))}
+    available = {path.stem: path for path in sorted(home.logs.glob("*.log"))}
     if not available:
         raise InvalidRequestError(
-            f"there are no logs in {home}: check --home, or start the platform with `dockyard up`"
+            f"there are no logs in {home.path}: check --home, or start the platform with `dockyard up`"
         )
     for name in names:
-        if name not in available and name in state.load(PlatformHomeDirectory(home)).excepted:
+        if name not in available and name in state.load(home).excepted:
             raise InvalidRequestError(f"you start {name} yourself, so its log is in the output of your command")
         if name not in available:
             raise InvalidRequestError(
-                f"there is no log named {name!r} in {PlatformHomeDirectory(home).logs}: "
-                f"choose one of {', '.join(available)}"
+                f"there is no log named {name!r} in {home.logs}: choose one of {', '.join(available)}"
             )
     selected = {*names} or {name for name in available if service_name(name) not in SERVER_LOGS}
     return {name: path for name, path in available.items() if selected & {name, service_name(name)}}

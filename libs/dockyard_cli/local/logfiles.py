@@ -4,14 +4,13 @@ import io
 import os
 import re
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
-from dockyard_cli.local.polling import pause
 
 # Rotation threshold. Each process has at most two files: the current log and one backup.
 LOG_BYTES_MAX = 16 * 1024 * 1024
@@ -96,15 +95,6 @@ class LogFollower:
             self._position = file.tell()
         *lines, self._partial_line = self._partial_line.split(b"\n")
         yield from (line.decode(errors="replace") for line in lines)
-
-
-def follow(followers: Mapping[str, LogFollower], write: Callable[[str, str], object]) -> None:
-    """Poll several log files until interrupted, and call `write` with the log's name and each new line."""
-    while True:
-        for name, follower in followers.items():
-            for line in follower.read_new_lines():
-                write(name, line)
-        pause()
 
 
 def format_log_line(line: str, as_json: bool, log: str = "") -> str:
