@@ -152,14 +152,13 @@ class ServiceSpec:
         return self._label_ports({self.admin_http_port: "admin HTTP"})
 
     @property
-    def internal_ports(self) -> Mapping[int, str]:
-        """The service's enabled ports for other services, each mapped to a label such as "hotels internal gRPC"."""
-        return self._label_ports({self.internal_grpc_port: "internal gRPC"})
-
-    @property
     def ports(self) -> Mapping[int, str]:
         """All enabled ports of the service, public, admin and internal, each mapped to a label."""
-        return {**self.public_ports, **self.admin_ports, **self.internal_ports}
+        return {
+            **self.public_ports,
+            **self.admin_ports,
+            **self._label_ports({self.internal_grpc_port: "internal gRPC"}),
+        }
 
     @property
     def start_hint(self) -> str:
