@@ -64,14 +64,6 @@ GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
 
 
 @dataclass(frozen=True, slots=True)
-class PostgresAndRedisAddresses:
-    """The `host:port` addresses at which the services connect to PostgreSQL and Redis."""
-
-    postgres: str
-    redis: str
-
-
-@dataclass(frozen=True, slots=True)
 class DatabaseLogin:
     """The role, password and database name parsed from a database URL, and the file that contains the URL."""
 
@@ -93,11 +85,14 @@ class SecretsDirectory:
         self._system = system
         self._directory = directory
 
-    def generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
-        """Generate a deployment's missing passwords, keys and connection URLs, and return the new files' paths."""
+    def generate(self, postgres: str, redis: str) -> list[Path]:
+        """Generate a deployment's missing passwords, keys and connection URLs, and return the new files' paths.
+
+        `postgres` and `redis` are the `host:port` addresses at which the services connect to the servers.
+        """
         self._restrict_permissions()
         with self._lock():
-            return self._generate(servers)
+            return self._generate(postgres, redis)
 
     def _restrict_permissions(self) -> None:
         """Create the secrets directory and make it accessible only to its owner.
@@ -128,16 +123,12 @@ class SecretsDirectory:
         finally:
             os.close(directory)
 
-    def _generate(self, servers: PostgresAndRedisAddresses) -> list[Path]:
+    def _generate(self, postgres: str, redis: str) -> list[Path]:
         created: list[Path] = []
         admin_password = self._get_or_create(created, POSTGRES, "password", _generate_password())
         self._get_or_create(created, REDIS, REDIS_CONFIG_FILE, _new_redis_config())
-        self._get_or_create(
-            created,
-            POSTGRES,
-            ADMIN_URL_FILE,
-            f"postgresql://postgres:{quote(admin_password)}@{servers.postgres}/postgres",
-        )
+        admin_url = f"postgresql://postgres:{quote(admin_password)}@{postgres}/postgres"
+        self._get_or_create(created, POSTGRES, ADMIN_URL_FILE, admin_url)
         existing = next(self._directory.glob("*/redis_namespace"), None)
         namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
         for generated in self._system.load_plugin().generate_secrets():
@@ -145,13 +136,13 @@ class SecretsDirectory:
         logins = {}
         for name, service in self._system.services.items():
             role = database_name(self._system.name, name)
-            url = f"postgresql://{role}:{_generate_password()}@{servers.postgres}/{role}"
+            url = f"postgresql://{role}:{_generate_password()}@{postgres}/{role}"
             logins[name] = self._parse_login(
                 name, "database_url", self._get_or_create(created, name, "database_url", url)
             )
             self._get_or_create(created, owner_directory(name), OWNER_URL_FILE, _build_owner_url(logins[name]))
             if service.uses_redis:
-                created += self._add_redis_login(name, f"redis://{servers.redis}/0", namespace)
+                created += self._add_redis_login(name, f"redis://{redis}/0", namespace)
                 self._get_or_create(created, name, "redis_namespace", namespace)
         return created + self._add_to_target(logins) + self._add_peer_secrets()
 

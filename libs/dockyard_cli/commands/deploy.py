@@ -12,7 +12,7 @@ from rich.console import Group
 
 from dockyard.network.urls import is_host_port
 from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
-from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     JsonOption,
@@ -103,7 +103,7 @@ def create_secrets(
     system = System.find()
     secrets = SecretsDirectory(directory, system)
     paths = (
-        *secrets.generate(PostgresAndRedisAddresses(postgres, redis)),
+        *secrets.generate(postgres, redis),
         *secrets.write_redis_users(partial(_get_redis_rules, system)),
         *(secrets.create_development_key() if development_key else ()),
         *(secrets.issue_certificates() if tls else ()),

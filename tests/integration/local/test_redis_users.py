@@ -13,7 +13,7 @@ from dockyard.errors import StartupError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import published_streams
 from dockyard.network.redis_client import open_redis
-from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import redis_users, state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -56,7 +56,7 @@ async def test_each_redis_url_gets_a_user_with_its_own_keys(tmp_path: Path, star
 
 def test_the_users_go_below_their_heading_and_keep_the_other_settings(tmp_path: Path) -> None:
     secrets, path = SecretsDirectory(tmp_path, SHOP), tmp_path / "redis/redis.conf"
-    secrets.generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
+    secrets.generate("postgres:5432", "redis:6379")
     path.chmod(0o644)
     generated = path.read_text()
     path.write_text("hz 20\n")
@@ -69,7 +69,7 @@ def test_the_users_go_below_their_heading_and_keep_the_other_settings(tmp_path: 
 
 def test_two_services_cannot_share_a_user(tmp_path: Path) -> None:
     secrets = SecretsDirectory(tmp_path, SHOP)
-    secrets.generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
+    secrets.generate("postgres:5432", "redis:6379")
     (tmp_path / "order/redis_url").replace(tmp_path / "cart/redis_url")
     (tmp_path / "order/redis_url").write_text((tmp_path / "cart/redis_url").read_text())
     with pytest.raises(HostEnvironmentError, match="redis_url needs a user and a password of its own"):

@@ -16,7 +16,7 @@ import pytest
 from dockyard.clock import SystemClock
 from dockyard.db.postgres import connect_as_reader
 from dockyard.db.schema import migrate
-from dockyard_cli.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import provision_databases
 from dockyard_cli.local.preflight import check_redis
@@ -31,7 +31,7 @@ from tests.tokens import ISSUER
 PASSWORD = "it's \"100 %\" safe'; DROP ROLE postgres; --/@:"
 
 NAME_PREFIX = f"deployed_{RUN_ID}_"
-SERVERS = PostgresAndRedisAddresses("postgres:5432", "redis:6379")
+SERVERS = ("postgres:5432", "redis:6379")
 # The privileges that the current role has on at least one table.
 PRIVILEGES_SQL = """
     SELECT DISTINCT privilege
@@ -45,7 +45,7 @@ def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Pa
     """Provide generated deployment secrets in a directory, for uniquely named databases on the test PostgreSQL."""
     directory = tmp_path / "secrets"
     address = urlsplit(administrator.url).netloc.rpartition("@")[2]
-    SecretsDirectory(directory, SHOP).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
+    SecretsDirectory(directory, SHOP).generate(address, "127.0.0.1:1")
     rewrite(directory / "postgres" / "admin_url", administrator.url)
     for path in (*directory.glob("*/database*_url"), directory / "tools" / "target.json"):
         rewrite(path, path.read_text().replace("shop_", NAME_PREFIX).replace("dockyard_", NAME_PREFIX))
@@ -66,11 +66,11 @@ def rewrite(path: Path, text: str) -> None:
 
 def test_secrets_are_generated_once_in_a_private_directory(tmp_path: Path) -> None:
     secrets, servers = SecretsDirectory(tmp_path / "secrets", SHOP), SERVERS
-    created = secrets.generate(servers)
+    created = secrets.generate(*servers)
     before = {path: path.read_text() for path in created}
     assert stat.S_IMODE((tmp_path / "secrets").stat().st_mode) == 0o700
 
-    assert secrets.generate(servers) == []
+    assert secrets.generate(*servers) == []
     assert {path: path.read_text() for path in created} == before
 
 
@@ -79,12 +79,12 @@ def read_peer_secrets(directory: Path) -> dict[str, dict[str, str]]:
 
 
 def test_added_service_gets_a_peer_secret_and_the_others_are_kept(tmp_path: Path) -> None:
-    SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
+    SecretsDirectory(tmp_path, SHOP).generate(*SERVERS)
     before = read_peer_secrets(tmp_path)
     assert before["payment"] == {"order": before["order"]["payment"]}
     returns = replace(SHOP.services["order"], name="returns", peers=("payment",))
 
-    SecretsDirectory(tmp_path, replace(SHOP, services={**SHOP.services, "returns": returns})).generate(SERVERS)
+    SecretsDirectory(tmp_path, replace(SHOP, services={**SHOP.services, "returns": returns})).generate(*SERVERS)
 
     after = read_peer_secrets(tmp_path)
     secret = after["returns"]["payment"]
@@ -93,11 +93,11 @@ def test_added_service_gets_a_peer_secret_and_the_others_are_kept(tmp_path: Path
 
 
 def test_deleted_peer_secrets_are_restored_from_the_peers(tmp_path: Path) -> None:
-    SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
+    SecretsDirectory(tmp_path, SHOP).generate(*SERVERS)
     before = read_peer_secrets(tmp_path)
     for name in ("order", "payment"):
         (tmp_path / name / "peer_secrets").unlink()
-        assert SecretsDirectory(tmp_path, SHOP).generate(SERVERS) == [tmp_path / name / "peer_secrets"]
+        assert SecretsDirectory(tmp_path, SHOP).generate(*SERVERS) == [tmp_path / name / "peer_secrets"]
         assert read_peer_secrets(tmp_path) == before
 
 
@@ -121,7 +121,7 @@ def test_development_key_is_created_only_on_request_and_only_the_cli_can_sign(tm
 
 def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
     for name in ("staging", "production"):
-        SecretsDirectory(tmp_path / name, SHOP).generate(SERVERS)
+        SecretsDirectory(tmp_path / name, SHOP).generate(*SERVERS)
         assert len({path.read_text() for path in tmp_path.glob(f"{name}/*/redis_namespace")}) == 1
     assert len({path.read_text() for path in tmp_path.glob("*/*/redis_namespace")}) == 2
 
@@ -129,7 +129,7 @@ def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
 def test_world_readable_directory_is_restricted(tmp_path: Path) -> None:
     (tmp_path / "secrets" / "tools").mkdir(parents=True)
     (tmp_path / "secrets").chmod(0o755)
-    SecretsDirectory(tmp_path / "secrets", SHOP).generate(SERVERS)
+    SecretsDirectory(tmp_path / "secrets", SHOP).generate(*SERVERS)
     assert stat.S_IMODE((tmp_path / "secrets").stat().st_mode) == 0o700
 
 
@@ -137,7 +137,7 @@ def test_directory_with_unrelated_files_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").touch()
     tmp_path.chmod(0o755)
     with pytest.raises(HostEnvironmentError, match=r"also contains notes\.txt"):
-        SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
+        SecretsDirectory(tmp_path, SHOP).generate(*SERVERS)
     assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o755
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
@@ -160,7 +160,7 @@ def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
 
     def make(_: int) -> list[Path]:
         barrier.wait()
-        return SecretsDirectory(tmp_path, SHOP).generate(SERVERS)
+        return SecretsDirectory(tmp_path, SHOP).generate(*SERVERS)
 
     with ThreadPoolExecutor(8) as pool:
         created = [path for paths in pool.map(make, range(8)) for path in paths]
@@ -179,11 +179,11 @@ def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
 @pytest.mark.parametrize("content", [b"", b"\xff"])
 def test_empty_or_binary_secret_file_is_reported(tmp_path: Path, name: str, content: bytes) -> None:
     secrets, servers = SecretsDirectory(tmp_path, SHOP), SERVERS
-    secrets.generate(servers)
+    secrets.generate(*servers)
     (tmp_path / name).chmod(0o600)
     (tmp_path / name).write_bytes(content)
     with pytest.raises(HostEnvironmentError, match=f"{name} is empty or not text"):
-        secrets.generate(servers)
+        secrets.generate(*servers)
 
 
 def test_service_missing_from_the_target_is_reported(tmp_path: Path) -> None:
@@ -232,10 +232,10 @@ def test_invalid_target_fails_without_a_traceback(tmp_path: Path, command: str, 
 
 def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
     secrets, servers = SecretsDirectory(tmp_path, SHOP), SERVERS
-    secrets.generate(servers)
+    secrets.generate(*servers)
     (tmp_path / "order" / "card_public_key").unlink()
     with pytest.raises(HostEnvironmentError, match="which belongs to it, is missing"):
-        secrets.generate(servers)
+        secrets.generate(*servers)
 
 
 def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
