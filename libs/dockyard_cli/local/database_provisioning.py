@@ -23,7 +23,6 @@ NOT_PROVISIONED_ERRORS = (
     asyncpg.InvalidPasswordError,
     asyncpg.InsufficientPrivilegeError,
 )
-PRIVILEGE_ERROR = asyncpg.InsufficientPrivilegeError
 # Default advice in error messages. It names the usual source of the admin URL.
 DEFAULT_HINT = "correct or unset DOCKYARD_POSTGRES_URL"
 # PostgreSQL truncates longer names.
@@ -220,7 +219,7 @@ async def upsert_role(connection: "asyncpg.Connection[asyncpg.Record]", name: st
     quoted = await connection.fetchval("SELECT quote_literal($1)", password)
     try:
         await connection.execute(f"{'ALTER' if exists else 'CREATE'} ROLE {name} LOGIN PASSWORD {quoted}")
-    except PRIVILEGE_ERROR:
+    except asyncpg.InsufficientPrivilegeError:
         return False
     return True
 
@@ -237,7 +236,7 @@ async def _create_database(
             f"CREATE DATABASE {name} {owner_clause} TEMPLATE template0 ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C'"
         )
         await connection.execute(f"REVOKE ALL ON DATABASE {name} FROM PUBLIC")
-    except PRIVILEGE_ERROR:
+    except asyncpg.InsufficientPrivilegeError:
         raise HostEnvironmentError(
             f"cannot create databases in {_describe_server(admin_url)}: grant the user CREATEDB, "
             f"or have an administrator create {name} and the databases of the other services"
@@ -270,7 +269,7 @@ def _explain_connect_error(url: str, error: BaseException, hint: str) -> HostEnv
     # PgBouncer gives all its errors this code.
     if isinstance(error, asyncpg.ProtocolViolationError):
         return _LoginRefusedError(f"{problem}; check that PgBouncer reaches the server and knows this user's password")
-    if isinstance(error, PRIVILEGE_ERROR):
+    if isinstance(error, asyncpg.InsufficientPrivilegeError):
         return _LoginRefusedError(f"{problem}; grant it, or drop the database if it is unused, or {hint}")
     if isinstance(error, NOT_PROVISIONED_ERRORS):
         return _LoginRefusedError(f"{problem}; {hint}")
@@ -299,9 +298,6 @@ async def create_readonly_roles(admin_url: str, roles: Sequence[ReadOnlyDatabase
         for name, password in {role.name: role.password for role in roles}.items():
             await upsert_role(connection, name, password)
     for role in roles:
-        owner = await connect(role.owner_url)
-        try:
+        async with admin_connection(role.owner_url, hint) as owner:
             await acquire_migration_lock(owner)
             await owner.execute(GRANT_READ_SQL.format(reader=role.name))
-        finally:
-            await owner.close()
