@@ -237,10 +237,9 @@ def check_g4_steps_follow_their_order(records: AuditRecords, index: TransactionI
 
     A confirmed order may lack the step: the order may be older than the participant, or the record may be purged.
     """
-    orders = {order.order_id: order for order in records.orders}
     being_cancelled = {cancellation.order_id for cancellation in records.parked_cancellations}
     for step in records.steps:
-        if (order := orders.get(step.transaction_id)) is None or order.order_id in being_cancelled:
+        if (order := index.orders.get(step.transaction_id)) is None or order.order_id in being_cancelled:
             continue
         message = f"the order is {order.status}, but {step.step} is {step.status} in {step.service}"
         if order.status in SUCCESSFUL_ORDER_STATUSES and step.status != "applied":
@@ -256,10 +255,9 @@ def check_g4_prepared_transactions_resolved(
 
     A prepared transaction keeps its rows locked until it is resolved.
     """
-    orders = {order.order_id: order for order in records.orders}
     for prepared in records.prepared:
         ids = (prepared.transaction_id, prepared.gid) if prepared.transaction_id else (prepared.gid,)
-        order = orders.get(prepared.transaction_id)
+        order = index.orders.get(prepared.transaction_id)
         if prepared.age_seconds > PREPARED_AGE_SECONDS_MAX:
             message = f"prepared in {prepared.service} for {prepared.age_seconds:.0f} s"
             yield GuaranteeViolation("G4", "prepared-not-resolved", ids, message)
@@ -272,14 +270,13 @@ def check_g4_prepared_transactions_resolved(
 
 def check_g4_no_orphan_effects(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
     """Check that no payment, deduction or shipment refers to a missing order, and no charge lacks a payment."""
-    order_ids = {order.order_id for order in records.orders}
     for kind, groups in (
         ("payment", index.payments),
         ("deduction", index.deductions),
         ("shipment", index.shipments),
     ):
         for transaction_id in groups:
-            if transaction_id.startswith(ORDER_ID_PREFIX) and transaction_id not in order_ids:
+            if transaction_id.startswith(ORDER_ID_PREFIX) and transaction_id not in index.orders:
                 yield GuaranteeViolation("G4", f"orphan-{kind}", (transaction_id,), "no such order")
     for charge in index.charges.get("", ()):
         if charge.net_minor or charge.status in OPEN_STATUSES:

@@ -9,7 +9,13 @@ from dataclasses import replace
 
 from shop.audit.conservation_checks import AGGREGATE_RULES, check_g5_ledger_balance
 from shop.audit.order_checks import ORDER_RULES
-from shop.audit.records import AuditRecords, ChoreographyStatusRecord, SagaStatusRecord
+from shop.audit.records import (
+    AuditRecords,
+    CarrierCapacityRecord,
+    ChoreographyStatusRecord,
+    ProductStockRecord,
+    SagaStatusRecord,
+)
 from shop.audit.replication_checks import REPLICATION_RULES
 from shop.audit.transaction_index import (
     IN_FLIGHT_CHOREOGRAPHY_STATUSES,
@@ -19,7 +25,6 @@ from shop.audit.transaction_index import (
     GuaranteeViolation,
     StockAndParcelTotals,
     TransactionIndex,
-    build_index,
     map_ids_to_coordination,
 )
 
@@ -57,25 +62,25 @@ class FindingsAccumulator:
         self._violations: list[GuaranteeViolation] = []
         self._totals = StockAndParcelTotals()
         # The products and carrier capacities to compare the totals with. They are few enough to keep in memory.
-        self._stock_and_capacity = AuditRecords()
+        self._products: list[ProductStockRecord] = []
+        self._capacities: list[CarrierCapacityRecord] = []
 
     def add(self, chunk: AuditRecords) -> None:
-        index = build_index(chunk)
+        index = TransactionIndex(chunk)
         replication_violations = apply_rules(REPLICATION_RULES, chunk, index)
         self._violations += [*apply_rules(PER_TRANSACTION_RULES, chunk, index), *replication_violations]
         self._totals.add(index.totals)
-        self._stock_and_capacity = replace(
-            self._stock_and_capacity,
-            products=[*self._stock_and_capacity.products, *chunk.products],
-            capacities=[*self._stock_and_capacity.capacities, *chunk.capacities],
-        )
+        self._products += chunk.products
+        self._capacities += chunk.capacities
         self.in_flight += _count_in_flight(chunk) + len(replication_violations)
         self.counts.update(_count_records(chunk))
 
     def collect_violations(self) -> list[GuaranteeViolation]:
         """Return all guarantee violations that the audit scan found, sorted. Call this after the last chunk."""
-        index = replace(build_index(AuditRecords()), totals=self._totals)
-        return sorted([*self._violations, *apply_rules(AGGREGATE_RULES, self._stock_and_capacity, index)])
+        records = AuditRecords(products=self._products, capacities=self._capacities)
+        index = TransactionIndex(records)
+        index.totals = self._totals
+        return sorted([*self._violations, *apply_rules(AGGREGATE_RULES, records, index)])
 
 
 def _count_in_flight(chunk: AuditRecords) -> int:

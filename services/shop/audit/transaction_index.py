@@ -5,16 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from shop.audit.records import (
-    AuditRecords,
-    ChoreographyStatusRecord,
-    OrderRecord,
-    PaymentRecord,
-    ProviderChargeRecord,
-    SagaStatusRecord,
-    ShipmentRecord,
-    StockDeductionRecord,
-)
+from shop.audit.records import AuditRecords, ChoreographyStatusRecord, OrderRecord, SagaStatusRecord
 
 T = TypeVar("T")
 
@@ -62,17 +53,19 @@ class StockAndParcelTotals:
         self.parcels.update(other.parcels)
 
 
-@dataclass(frozen=True, slots=True)
 class TransactionIndex:
     """Audit lookup from an order or transaction id to its checkout, payments, stock deductions and shipments."""
 
-    charges: Mapping[str, Sequence[ProviderChargeRecord]]
-    payments: Mapping[str, Sequence[PaymentRecord]]
-    deductions: Mapping[str, Sequence[StockDeductionRecord]]
-    shipments: Mapping[str, Sequence[ShipmentRecord]]
-    sagas: Mapping[str, SagaStatusRecord]
-    choreographies: Mapping[str, ChoreographyStatusRecord]
-    totals: StockAndParcelTotals
+    def __init__(self, records: AuditRecords) -> None:
+        transaction_ids = {payment.payment_id: payment.transaction_id for payment in records.payments}
+        self.orders = {order.order_id: order for order in records.orders}
+        self.charges = _group_by(records.charges, lambda charge: transaction_ids.get(charge.reference, ""))
+        self.payments = _group_by(records.payments, lambda payment: payment.transaction_id)
+        self.deductions = _group_by(records.deductions, lambda deduction: deduction.transaction_id)
+        self.shipments = _group_by(records.shipments, lambda shipment: shipment.transaction_id)
+        self.sagas = {saga.saga_id: saga for saga in records.sagas}
+        self.choreographies = {choreography.order_id: choreography for choreography in records.choreographies}
+        self.totals = _compute_totals(records)
 
     def get_checkout(self, order: OrderRecord) -> SagaStatusRecord | ChoreographyStatusRecord | None:
         """Return the saga or choreography that is responsible for finishing an order, if there is one."""
@@ -89,19 +82,6 @@ class TransactionIndex:
         """Return whether an order is pending although no running or parked checkout exists to finish it."""
         checkout = self.get_checkout(order)
         return order.status == "pending" and (checkout is None or checkout.status == "ended")
-
-
-def build_index(records: AuditRecords) -> TransactionIndex:
-    transaction_ids = {payment.payment_id: payment.transaction_id for payment in records.payments}
-    return TransactionIndex(
-        charges=_group_by(records.charges, lambda charge: transaction_ids.get(charge.reference, "")),
-        payments=_group_by(records.payments, lambda payment: payment.transaction_id),
-        deductions=_group_by(records.deductions, lambda deduction: deduction.transaction_id),
-        shipments=_group_by(records.shipments, lambda shipment: shipment.transaction_id),
-        sagas={saga.saga_id: saga for saga in records.sagas},
-        choreographies={choreography.order_id: choreography for choreography in records.choreographies},
-        totals=_compute_totals(records),
-    )
 
 
 def _compute_totals(records: AuditRecords) -> StockAndParcelTotals:

@@ -24,11 +24,11 @@ from shop.audit.records import (
     StockDeductionRecord,
 )
 from shop.audit.rules import RULES, FindingsAccumulator, apply_rules
-from shop.audit.transaction_index import GuaranteeViolation, build_index
+from shop.audit.transaction_index import GuaranteeViolation, TransactionIndex
 
 
 def audit_records(records: AuditRecords) -> list[GuaranteeViolation]:
-    return sorted(apply_rules(RULES, records, build_index(records)))
+    return sorted(apply_rules(RULES, records, TransactionIndex(records)))
 
 
 # Three orchestrated orders (confirmed, rejected, pending), a pending TCC order with all its holds, a rejected two-phase
@@ -435,7 +435,7 @@ def test_every_rule_is_triggered_by_some_case() -> None:
         rule
         for rule in RULES
         for mutate, _ in VIOLATION_CASES.values()
-        if any(rule(mutate(CLEAN_RECORDS), build_index(mutate(CLEAN_RECORDS))))
+        if any(rule(mutate(CLEAN_RECORDS), TransactionIndex(mutate(CLEAN_RECORDS))))
     }
     assert triggered == set(RULES)
 
