@@ -12,7 +12,7 @@ from shop.audit.transaction_index import (
     AUTHORISED,
     FAILED_ORDER_STATUSES,
     HELD,
-    IN_FLIGHT_CHOREOGRAPHY_STATUSES,
+    IN_FLIGHT_CHECKOUT_STATUSES,
     NAIVE,
     ORDER_ID_PREFIX,
     SUCCESSFUL_ORDER_STATUSES,
@@ -66,11 +66,11 @@ def check_g1_choreography_deadlines(records: AuditRecords, index: TransactionInd
     """
     for choreography in records.choreographies:
         if (
-            choreography.status in IN_FLIGHT_CHOREOGRAPHY_STATUSES
+            choreography.status in IN_FLIGHT_CHECKOUT_STATUSES
             and choreography.overdue_seconds > CHOREOGRAPHY_OVERDUE_SECONDS_MAX
         ):
             message = f"still {choreography.status} {choreography.overdue_seconds:.0f} s after its deadline"
-            yield GuaranteeViolation("G1", "choreography-overdue", (choreography.order_id,), message)
+            yield GuaranteeViolation("G1", "choreography-overdue", (choreography.transaction_id,), message)
 
 
 def check_g1_choreographies_finished(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:

@@ -26,13 +26,15 @@ class OrderRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class SagaStatusRecord:
-    """Audit record of a saga's status: "running" (also if compensating), "waiting", "parked" or "ended".
+class CheckoutRecord:
+    """Audit record of the progress of a saga, or of a choreographed checkout as the order service tracks it.
 
-    `overdue_seconds` is the time since a waiting saga should have woken up, and is negative before that.
+    `status` is "running", "waiting", "parked" or "ended". After a failure, a saga is "compensating" and a choreography
+    "aborted". `overdue_seconds` is the time since a choreography's deadline, or since a waiting saga should have woken
+    up. It is negative before that.
     """
 
-    saga_id: str
+    transaction_id: str
     status: str
     parked_reason: str
     overdue_seconds: float = -math.inf
@@ -43,20 +45,6 @@ class ParkedCancellationRecord:
     """Audit record of a confirmed order whose cancellation has stopped halfway, and waits for an operator."""
 
     order_id: str
-
-
-@dataclass(frozen=True, slots=True)
-class ChoreographyStatusRecord:
-    """Audit record of the progress of a choreographed (event-driven) checkout, as the order service tracks it.
-
-    `status` is "running", "aborted", "parked" or "ended". `overdue_seconds` is the time since the deadline, and is
-    negative before it.
-    """
-
-    order_id: str
-    status: str
-    parked_reason: str
-    overdue_seconds: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,9 +193,9 @@ class AuditRecords:
 
     orders: Sequence[OrderRecord] = ()
     read_model: Sequence[OrderRecord] = ()
-    sagas: Sequence[SagaStatusRecord] = ()
+    sagas: Sequence[CheckoutRecord] = ()
     parked_cancellations: Sequence[ParkedCancellationRecord] = ()
-    choreographies: Sequence[ChoreographyStatusRecord] = ()
+    choreographies: Sequence[CheckoutRecord] = ()
     products: Sequence[ProductStockRecord] = ()
     deductions: Sequence[StockDeductionRecord] = ()
     payments: Sequence[PaymentRecord] = ()

@@ -9,16 +9,10 @@ from dataclasses import replace
 
 from shop.audit.conservation_checks import AGGREGATE_RULES, check_g5_ledger_balance
 from shop.audit.order_checks import ORDER_RULES
-from shop.audit.records import (
-    AuditRecords,
-    CarrierCapacityRecord,
-    ChoreographyStatusRecord,
-    ProductStockRecord,
-    SagaStatusRecord,
-)
+from shop.audit.records import AuditRecords, CarrierCapacityRecord, ProductStockRecord
 from shop.audit.replication_checks import REPLICATION_RULES
 from shop.audit.transaction_index import (
-    IN_FLIGHT_CHOREOGRAPHY_STATUSES,
+    IN_FLIGHT_CHECKOUT_STATUSES,
     IN_FLIGHT_PAYMENT_STATUSES,
     UNCONFIRMED,
     WAITING,
@@ -84,18 +78,14 @@ class FindingsAccumulator:
 
 
 def _count_in_flight(chunk: AuditRecords) -> int:
-    sagas = sum(saga.status == "running" for saga in chunk.sagas)
-    choreographies = sum(record.status in IN_FLIGHT_CHOREOGRAPHY_STATUSES for record in chunk.choreographies)
+    checkouts = [*chunk.sagas, *chunk.choreographies]
+    running = sum(checkout.status in IN_FLIGHT_CHECKOUT_STATUSES for checkout in checkouts)
     unparked = [payment for payment in chunk.payments if not payment.is_parked]
     payments = sum(payment.status in IN_FLIGHT_PAYMENT_STATUSES for payment in unparked)
-    due_waits = sum(item.status == WAITING and item.overdue_seconds >= 0 for item in _list_checkouts(chunk))
+    due_waits = sum(checkout.status == WAITING and checkout.overdue_seconds >= 0 for checkout in checkouts)
     decided = {charge.reference for charge in chunk.charges if charge.status != UNCONFIRMED}
     unreported = sum(payment.status == UNCONFIRMED and payment.payment_id in decided for payment in unparked)
-    return sagas + choreographies + payments + due_waits + unreported
-
-
-def _list_checkouts(chunk: AuditRecords) -> list[SagaStatusRecord | ChoreographyStatusRecord]:
-    return [*chunk.sagas, *chunk.choreographies]
+    return running + payments + due_waits + unreported
 
 
 def _count_records(chunk: AuditRecords) -> dict[str, int]:
@@ -103,8 +93,7 @@ def _count_records(chunk: AuditRecords) -> dict[str, int]:
         "orders": len(chunk.orders),
         "sagas": len(chunk.sagas),
         "choreographies": len(chunk.choreographies),
-        "parked_orders": sum(saga.status == "parked" for saga in chunk.sagas)
-        + sum(record.status == "parked" for record in chunk.choreographies),
+        "parked_orders": sum(checkout.status == "parked" for checkout in [*chunk.sagas, *chunk.choreographies]),
         "payments": len(chunk.payments),
         "charges": len(chunk.charges),
         "ledger_entries": len(chunk.entries),

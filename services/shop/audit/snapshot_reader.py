@@ -19,7 +19,7 @@ from dockyard.audit import Databases
 from shop.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
-    ChoreographyStatusRecord,
+    CheckoutRecord,
     LedgerEntrySumRecord,
     OrderRecord,
     ParkedCancellationRecord,
@@ -29,7 +29,6 @@ from shop.audit.records import (
     ProductListingRecord,
     ProductStockRecord,
     ProviderChargeRecord,
-    SagaStatusRecord,
     ShipmentRecord,
     StepRecord,
     StockDeductionRecord,
@@ -145,10 +144,6 @@ def _to_order_record(
     return OrderRecord(order_id, status, version, total_minor, currency, _parse_lines(lines), coordination, customer_id)
 
 
-def _to_saga_record(saga_id: str, status: str, parked_reason: str, overdue_seconds: float) -> SagaStatusRecord:
-    return SagaStatusRecord(saga_id, "running" if status == "compensating" else status, parked_reason, overdue_seconds)
-
-
 def _to_deduction_record(transaction_id: str, status: str, lines: str) -> StockDeductionRecord:
     return StockDeductionRecord(transaction_id, status, _parse_lines(lines))
 
@@ -157,9 +152,9 @@ def _to_deduction_record(transaction_id: str, status: str, lines: str) -> StockD
 TABLE_QUERIES = (
     TableQuery("order", "orders", _to_order_record, ORDERS_SQL, "order_id"),
     TableQuery("order", "read_model", _to_order_record, READ_MODEL_SQL, "order_id"),
-    TableQuery("order", "sagas", _to_saga_record, SAGAS_SQL, "saga_id"),
+    TableQuery("order", "sagas", CheckoutRecord, SAGAS_SQL, "saga_id"),
     TableQuery("order", "parked_cancellations", ParkedCancellationRecord, PARKED_CANCELLATIONS_SQL, "order_id"),
-    TableQuery("order", "choreographies", ChoreographyStatusRecord, CHOREOGRAPHIES_SQL, "transaction_id"),
+    TableQuery("order", "choreographies", CheckoutRecord, CHOREOGRAPHIES_SQL, "transaction_id"),
     TableQuery("order", "catalogue", ProductListingRecord, CATALOGUE_SQL),
     TableQuery("inventory", "products", ProductStockRecord, STOCK_SQL),
     TableQuery("inventory", "listings", ProductListingRecord, LISTINGS_SQL),

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from shop.audit.records import AuditRecords, ChoreographyStatusRecord, OrderRecord, SagaStatusRecord
+from shop.audit.records import AuditRecords, CheckoutRecord, OrderRecord
 
 T = TypeVar("T")
 
@@ -18,7 +18,7 @@ ACTIVE_SHIPMENT_STATUSES = frozenset({"booked", "released", "dispatched"})
 # In these statuses, a call to the payment provider is in flight, so the two records may legitimately differ.
 IN_FLIGHT_PAYMENT_STATUSES = frozenset({"authorising", "charging", "capturing", "voiding", "refunding"})
 CHOREOGRAPHED, NAIVE = "choreographed", "naive"
-IN_FLIGHT_CHOREOGRAPHY_STATUSES = frozenset({"running", "aborted"})
+IN_FLIGHT_CHECKOUT_STATUSES = frozenset({"running", "compensating", "aborted"})
 ORDER_ID_PREFIX = "ord_"
 
 
@@ -63,11 +63,11 @@ class TransactionIndex:
         self.payments = _group_by(records.payments, lambda payment: payment.transaction_id)
         self.deductions = _group_by(records.deductions, lambda deduction: deduction.transaction_id)
         self.shipments = _group_by(records.shipments, lambda shipment: shipment.transaction_id)
-        self.sagas = {saga.saga_id: saga for saga in records.sagas}
-        self.choreographies = {choreography.order_id: choreography for choreography in records.choreographies}
+        self.sagas = {saga.transaction_id: saga for saga in records.sagas}
+        self.choreographies = {choreography.transaction_id: choreography for choreography in records.choreographies}
         self.totals = _compute_totals(records)
 
-    def get_checkout(self, order: OrderRecord) -> SagaStatusRecord | ChoreographyStatusRecord | None:
+    def get_checkout(self, order: OrderRecord) -> CheckoutRecord | None:
         """Return the saga or choreography that is responsible for finishing an order, if there is one."""
         if order.coordination == CHOREOGRAPHED:
             return self.choreographies.get(order.order_id)

@@ -7,10 +7,9 @@ import pytest
 from lab.shop_audit import AuditReport
 from shop.audit.records import (
     AuditRecords,
-    ChoreographyStatusRecord,
+    CheckoutRecord,
     OrderRecord,
     PaymentRecord,
-    SagaStatusRecord,
     ShipmentRecord,
 )
 from shop.audit.rules import FindingsAccumulator
@@ -51,10 +50,12 @@ def test_settled_payment_is_not_in_flight(status: str) -> None:
 
 @pytest.mark.parametrize(("status", "in_flight"), [("running", 1), ("aborted", 1), ("parked", 0), ("ended", 0)])
 def test_choreography_is_in_flight_until_finished_or_parked(status: str, in_flight: int) -> None:
-    assert (
-        accumulate(AuditRecords(choreographies=(ChoreographyStatusRecord("ord_1", status, "", 0.0),))).in_flight
-        == in_flight
-    )
+    assert accumulate(AuditRecords(choreographies=(CheckoutRecord("ord_1", status, "", 0.0),))).in_flight == in_flight
+
+
+@pytest.mark.parametrize(("status", "in_flight"), [("running", 1), ("compensating", 1), ("parked", 0), ("ended", 0)])
+def test_saga_is_in_flight_until_finished_or_parked(status: str, in_flight: int) -> None:
+    assert accumulate(AuditRecords(sagas=(CheckoutRecord("ord_1", status, ""),))).in_flight == in_flight
 
 
 def test_replication_lag_counts_as_in_flight() -> None:
@@ -69,8 +70,8 @@ def test_replication_lag_counts_as_in_flight() -> None:
 
 def test_parked_sagas_and_choreographies_are_counted() -> None:
     records = AuditRecords(
-        sagas=(SagaStatusRecord("ord_1", "parked", "inventory is unavailable"), SagaStatusRecord("ord_2", "ended", "")),
-        choreographies=(ChoreographyStatusRecord("ord_3", "parked", "shipping is unavailable", 60.0),),
+        sagas=(CheckoutRecord("ord_1", "parked", "inventory is unavailable"), CheckoutRecord("ord_2", "ended", "")),
+        choreographies=(CheckoutRecord("ord_3", "parked", "shipping is unavailable", 60.0),),
     )
     counts = accumulate(records).counts
     assert (counts["parked_orders"], counts["sagas"], counts["choreographies"]) == (2, 2, 1)
