@@ -131,9 +131,8 @@ def check_g3_confirmed_orders_fulfilled(records: AuditRecords, index: Transactio
     The charge must equal the order's total, and the deduction must match its lines. An order whose cancellation is
     parked is left out: some of its steps are already undone, and the audit reports the parked saga.
     """
-    being_cancelled = {cancellation.order_id for cancellation in records.parked_cancellations}
     for order in records.orders:
-        if order.status in SUCCESSFUL_ORDER_STATUSES and order.order_id not in being_cancelled:
+        if order.status in SUCCESSFUL_ORDER_STATUSES and order.order_id not in records.parked_cancellations:
             yield from _check_charged(order, index)
             yield from _check_stock_deducted(order, index)
             yield from _check_shipment_booked(order, index)
@@ -237,9 +236,8 @@ def check_g4_steps_follow_their_order(records: AuditRecords, index: TransactionI
 
     A confirmed order may lack the step: the order may be older than the participant, or the record may be purged.
     """
-    being_cancelled = {cancellation.order_id for cancellation in records.parked_cancellations}
     for step in records.steps:
-        if (order := index.orders.get(step.transaction_id)) is None or order.order_id in being_cancelled:
+        if (order := index.orders.get(step.transaction_id)) is None or order.order_id in records.parked_cancellations:
             continue
         message = f"the order is {order.status}, but {step.step} is {step.status} in {step.service}"
         if order.status in SUCCESSFUL_ORDER_STATUSES and step.status != "applied":

@@ -41,13 +41,6 @@ class CheckoutRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ParkedCancellationRecord:
-    """Audit record of a confirmed order whose cancellation has stopped halfway, and waits for an operator."""
-
-    order_id: str
-
-
-@dataclass(frozen=True, slots=True)
 class PreparedTransactionRecord:
     """Audit record of a two-phase commit transaction that is prepared in a service's database but not resolved.
 
@@ -194,7 +187,8 @@ class AuditRecords:
     orders: Sequence[OrderRecord] = ()
     read_model: Sequence[OrderRecord] = ()
     sagas: Sequence[CheckoutRecord] = ()
-    parked_cancellations: Sequence[ParkedCancellationRecord] = ()
+    # The ids of the confirmed orders whose cancellation has stopped halfway, and waits for an operator.
+    parked_cancellations: Sequence[str] = ()
     choreographies: Sequence[CheckoutRecord] = ()
     products: Sequence[ProductStockRecord] = ()
     deductions: Sequence[StockDeductionRecord] = ()
