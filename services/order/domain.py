@@ -16,7 +16,7 @@ import msgspec
 
 from dockyard import Aggregate, ConflictError, InvalidRequestError, Personal, RejectedError, event
 from shop.fields import CUSTOMER_ID, ID
-from shop.money import MINOR_UNITS_MAX, Money, total
+from shop.money import MINOR_UNITS_MAX, Money
 
 ORDER_ID_PREFIX = "ord"
 LINES_MAX = 100  # Bounds the rows that one order creates in each service.
@@ -240,9 +240,9 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
         """Create an order at the given prices by SKU. It is rejected at once if it cannot be priced."""
         lines = tuple(PricedLine(line.sku, line.quantity, prices.get(line.sku)) for line in request.lines)
         currencies = sorted({line.unit_price.currency for line in lines if line.unit_price})
-        rejection = _find_pricing_error(lines, currencies)
-        amounts = [line.unit_price * line.quantity for line in lines if line.unit_price and not rejection]
-        amount = total(amounts, currencies[0] if currencies else "EUR")
+        minor_units = sum(line.unit_price.minor_units * line.quantity for line in lines if line.unit_price)
+        rejection = _find_pricing_error(lines, currencies, minor_units)
+        amount = Money(0 if rejection else minor_units, currencies[0] if currencies else "EUR")
         order = cls(order_id)
         order.record(
             OrderPlaced(order_id, request.customer_id, lines, amount, request.ship_to, request.coordination, at)
@@ -387,13 +387,13 @@ def get_payment_confirmation(latest: OrderEvent) -> PaymentConfirmation | None:
     return None
 
 
-def _find_pricing_error(lines: Sequence[PricedLine], currencies: Sequence[str]) -> tuple[str, str] | None:
+def _find_pricing_error(lines: Sequence[PricedLine], currencies: Sequence[str], total: int) -> tuple[str, str] | None:
     """Return an error code and message if the order lines have no valid total, otherwise None."""
     unknown = [line.sku for line in lines if line.unit_price is None]
     if unknown:
         return UNKNOWN_PRODUCT, f"not in the catalogue: {', '.join(unknown)}"
     if len(currencies) > 1:
         return MIXED_CURRENCIES, f"the products are priced in different currencies: {', '.join(currencies)}"
-    if sum(line.unit_price.minor_units * line.quantity for line in lines if line.unit_price) > MINOR_UNITS_MAX:
+    if total > MINOR_UNITS_MAX:
         return TOTAL_TOO_LARGE, f"the total exceeds {MINOR_UNITS_MAX} minor units"
     return None

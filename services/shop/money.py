@@ -1,7 +1,6 @@
 """Amounts of money, stored as a whole number of minor units (such as cents) of one currency."""
 
 import re
-from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any
 
@@ -21,8 +20,6 @@ _AMOUNT = re.compile(r"(?P<whole>[0-9]{1,16})(\.(?P<fraction>[0-9]+))?")
 
 class Money(msgspec.Struct, frozen=True, order=True):
     """An amount in minor units of an ISO 4217 currency: `Money(1999, "EUR")` is 19.99 euros.
-
-    Adding amounts of different currencies is a programming error and fails an assertion.
 
     Raises:
         InvalidRequestError: If the currency code is malformed or the amount exceeds `MINOR_UNITS_MAX`.
@@ -56,13 +53,6 @@ class Money(msgspec.Struct, frozen=True, order=True):
             raise InvalidRequestError(f"{amount!r} has too many decimal places: {currency} has {exponent}")
         return cls(int(match["whole"] + fraction.ljust(exponent, "0")), currency)
 
-    def __add__(self, other: "Money") -> "Money":
-        assert self.currency == other.currency, f"{self.currency} + {other.currency}"
-        return Money(self.minor_units + other.minor_units, self.currency)
-
-    def __mul__(self, count: int) -> "Money":
-        return Money(self.minor_units * count, self.currency)
-
     def __str__(self) -> str:
         exponent = _EXPONENTS.get(self.currency)
         if exponent is None:
@@ -74,8 +64,3 @@ class Money(msgspec.Struct, frozen=True, order=True):
 def format_if_money(fields: dict[str, Any]) -> object:
     """Return the JSON form of `Money` as text, such as "19.99 EUR", and any other object unchanged."""
     return str(Money(**fields)) if fields.keys() == {"minor_units", "currency"} else fields
-
-
-def total(amounts: Iterable[Money], currency: str) -> Money:
-    """Return the sum of the amounts of money, or zero in `currency` if there are none."""
-    return sum(amounts, start=Money(0, currency))
