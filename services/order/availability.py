@@ -113,7 +113,7 @@ class FallbackAvailabilityReader:
     async def refresh(self) -> None:
         """Fetch the available stock of the stalest cached products from inventory and update the cache.
 
-        If inventory is unavailable, the cache is left unchanged.
+        If inventory is unavailable, this raises its error and leaves the cache unchanged.
         """
         stalest = select(Product.sku).order_by(Product.available_at.nulls_first(), Product.sku)
         async with service.session() as session:
@@ -121,14 +121,8 @@ class FallbackAvailabilityReader:
         if not skus:
             return
         requested_at = self._clock.monotonic()
-        try:
-            pages = [
-                skus[offset : offset + PRODUCTS_PER_CALL_MAX] for offset in range(0, len(skus), PRODUCTS_PER_CALL_MAX)
-            ]
-            products = [product for page in pages for product in await self._fetch_products(page)]
-        except (UnavailableError, InDoubtError):
-            # Keep the stale values: the cache exists for such an outage.
-            return
+        pages = [skus[offset : offset + PRODUCTS_PER_CALL_MAX] for offset in range(0, len(skus), PRODUCTS_PER_CALL_MAX)]
+        products = [product for page in pages for product in await self._fetch_products(page)]
         # A partial refresh must rewrite every row, because `available_at` selects the products for the next round.
         is_full_refresh = len(skus) < PRODUCTS_PER_REFRESH_MAX
         params = {
