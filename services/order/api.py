@@ -12,7 +12,6 @@ from typing import Annotated, Any
 import msgspec
 from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, Response, Security
 from fastapi.sse import EventSourceResponse, ServerSentEvent
-from pydantic import Field
 
 from dockyard import IdempotencyKey, RecordedEvent, UnavailableError, anonymous, authenticate
 from dockyard.http import StrictJsonRoute, parse_prefer_wait
@@ -40,28 +39,14 @@ from order.schemas import (
 )
 from order.watching import follow_order, stream_slot
 from shop.customers import current_customer_id
-from shop.fields import CUSTOMER_ID, ID, Sku, invalid_field_error
+from shop.fields import CUSTOMER_ID, ID, Sku, generated_id_field, invalid_field_error
 from shop.schemas import PAGE_SIZE, PageSize, PageToken
 from shop.scopes import CUSTOMERS
 
 POSITION_HEADER, AFTER_HEADER, REPLAYED_HEADER = "Dockyard-Position", "Dockyard-After", "Idempotent-Replayed"
 
-OrderId = Annotated[
-    str,
-    ID,
-    Field(
-        description="Replace the example with the `order_id` of an order.",
-        examples=["ord_01a2b07e47337e338063262182e07f9c"],
-    ),
-]
-ErasureId = Annotated[
-    str,
-    ID,
-    Field(
-        description="Replace the example with the `erasure_id` of an erasure.",
-        examples=["era_01a2b07e47337e338063262182e07f9c"],
-    ),
-]
+OrderId = Annotated[str, ID, generated_id_field("order_id", "an order", "ord")]
+ErasureId = Annotated[str, ID, generated_id_field("erasure_id", "an erasure", "era")]
 PreferHeader = Annotated[
     str,
     Header(

@@ -11,7 +11,7 @@ from dockyard.grpc import to_message
 from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
 from payment import handlers, queries
 from payment.domain import PaymentStatus
-from shop.fields import CUSTOMER_ID, ID, TEXT
+from shop.fields import CUSTOMER_ID, ID, TEXT, generated_id_field
 from shop.payment.v1.payment_pb2 import ChargeCard
 from shop.schemas import PAGE_SIZE, MoneyIn, MoneyOut, PageSize, PageToken, TransactionId
 from shop.scopes import PAYMENTS
@@ -25,14 +25,7 @@ AccountId = Annotated[
     CUSTOMER_ID,
     Field(description="The customer's id, which is the subject of their access token.", examples=["ada"]),
 ]
-PaymentId = Annotated[
-    str,
-    ID,
-    Field(
-        description="Replace the example with the `payment_id` of a payment.",
-        examples=["pay_01a2b07e47337e338063262182e07f9c"],
-    ),
-]
+PaymentId = Annotated[str, ID, generated_id_field("payment_id", "a payment", "pay")]
 
 
 class AccountIn(RequestBody):

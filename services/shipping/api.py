@@ -11,7 +11,7 @@ from dockyard.grpc import to_message
 from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
 from shipping import handlers, queries
 from shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, ZONES_MAX, ShipmentStatus
-from shop.fields import ID, TEXT, Zone
+from shop.fields import ID, TEXT, Zone, generated_id_field
 from shop.schemas import PAGE_SIZE, AddressIn, PageSize, PageToken, TransactionId
 from shop.scopes import CARRIERS, DISPATCH
 from shop.shipping.v1 import shipping_pb2
@@ -20,14 +20,7 @@ router = APIRouter(prefix="/v1", tags=["shipping"], route_class=StrictJsonRoute)
 CARRIER_STAFF = Security(authenticate, scopes=[CARRIERS])
 DISPATCH_STAFF = Security(authenticate, scopes=[DISPATCH])
 
-ShipmentId = Annotated[
-    str,
-    ID,
-    Field(
-        description="Replace the example with the `shipment_id` of a booking.",
-        examples=["shp_01a2b07e47337e338063262182e07f9c"],
-    ),
-]
+ShipmentId = Annotated[str, ID, generated_id_field("shipment_id", "a booking", "shp")]
 
 
 class ZoneCapacityIn(RequestBody):

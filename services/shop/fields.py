@@ -1,6 +1,6 @@
 """The constraints on the shop's string fields, for REST, gRPC and domain code."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import Field
 
@@ -65,6 +65,12 @@ constrain_fields(
 
 # The secret of the payment provider's webhooks, in the format of Standard Webhooks: 24 bytes or more. It may be empty.
 WEBHOOK_SECRET_PATTERN = "^(whsec_([A-Za-z0-9+/]{4}){8,}([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?)?$"
+
+
+def generated_id_field(name: str, owner: str, prefix: str) -> Any:
+    """Document a parameter that takes an id which a service has generated, such as the `order_id` of "an order"."""
+    example = f"{prefix}_01a2b07e47337e338063262182e07f9c"
+    return Field(description=f"Replace the example with the `{name}` of {owner}.", examples=[example])
 
 
 def invalid_field_error(name: str, requirement: str) -> InvalidRequestError:
