@@ -14,7 +14,7 @@ from shop.fields import ID, TEXT, Sku
 from shop.inventory.v1.inventory_pb2 import DeductStock
 from shop.kernel.v1.kernel_pb2 import Line
 from shop.money import Money
-from shop.schemas import MoneyIn, MoneyOut, PageToken, TransactionId
+from shop.schemas import MoneyIn, MoneyOut, NewTransactionId, PageToken, TransactionId
 from shop.scopes import CATALOGUE
 
 # A request with 1,000 products has about 150 KiB.
@@ -60,11 +60,7 @@ class DeductionLineIn(RequestBody):
 class DeductionIn(RequestBody):
     """Request body with the stock to deduct for one distributed transaction."""
 
-    transaction_id: TransactionId | None = Field(
-        default=None,
-        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
-        examples=["example-1"],
-    )
+    transaction_id: NewTransactionId = None
     lines: list[DeductionLineIn] = Field(
         min_length=1, max_length=LINES_MAX, description="The products to deduct: all of them or none."
     )

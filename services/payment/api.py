@@ -13,7 +13,7 @@ from payment import handlers, queries
 from payment.domain import PaymentStatus
 from shop.fields import CUSTOMER_ID, ID, TEXT, generated_id_field
 from shop.payment.v1.payment_pb2 import ChargeCard
-from shop.schemas import PAGE_SIZE, MoneyIn, MoneyOut, PageSize, PageToken, TransactionId
+from shop.schemas import PAGE_SIZE, MoneyIn, MoneyOut, NewTransactionId, PageSize, PageToken, TransactionId
 from shop.scopes import PAYMENTS
 
 router = APIRouter(prefix="/v1", tags=["payment"], route_class=StrictJsonRoute)
@@ -42,11 +42,7 @@ class AccountOut(ResponseBody):
 class PaymentIn(RequestBody):
     """Request body that charges an amount to a customer's card."""
 
-    transaction_id: TransactionId | None = Field(
-        default=None,
-        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
-        examples=["example-1"],
-    )
+    transaction_id: NewTransactionId = None
     account_id: AccountId
     amount: MoneyIn = Field(description="The amount to charge.")
     card_token: Annotated[

@@ -12,7 +12,7 @@ from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
 from shipping import handlers, queries
 from shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, ZONES_MAX, ShipmentStatus
 from shop.fields import ID, TEXT, Zone, generated_id_field
-from shop.schemas import PAGE_SIZE, AddressIn, PageSize, PageToken, TransactionId
+from shop.schemas import PAGE_SIZE, AddressIn, NewTransactionId, PageSize, PageToken, TransactionId
 from shop.scopes import CARRIERS, DISPATCH
 from shop.shipping.v1 import shipping_pb2
 
@@ -57,11 +57,7 @@ class CarrierPageOut(ResponseBody):
 class BookingIn(RequestBody):
     """Request body with a shipment to book for one distributed transaction."""
 
-    transaction_id: TransactionId | None = Field(
-        default=None,
-        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
-        examples=["example-1"],
-    )
+    transaction_id: NewTransactionId = None
     address: AddressIn = Field(description="The delivery address.")
     parcels: int = Field(default=1, ge=1, le=PARCELS_MAX, description="The number of parcels.")
 

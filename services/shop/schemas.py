@@ -21,6 +21,13 @@ TransactionId = Annotated[
         description="The id of a distributed transaction. A checkout uses the id of its order.", examples=["example-1"]
     ),
 ]
+NewTransactionId = Annotated[
+    TransactionId | None,
+    Field(
+        description="Identifies the transaction, so that it can be compensated. By default, one is generated.",
+        examples=["example-1"],
+    ),
+]
 
 
 def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = PAGE_SIZE_MAX) -> int:
