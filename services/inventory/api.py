@@ -2,18 +2,18 @@
 
 from typing import Annotated
 
+import msgspec
 from fastapi import APIRouter, Query, Security
 from pydantic import Field
 
 from dockyard import IdempotencyKey, authenticate
+from dockyard.grpc import to_message
 from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
 from inventory import products
 from inventory.deductions import deduct_stock as deduction
-from inventory.domain import LINES_MAX, ON_HAND_MAX, PRODUCTS_MAX, QUANTITY_MAX, Delivery, NewProduct, NewProducts
+from inventory.domain import LINES_MAX, ON_HAND_MAX, PRODUCTS_MAX, QUANTITY_MAX, Delivery, NewProducts
 from shop.fields import ID, TEXT, Sku
 from shop.inventory.v1.inventory_pb2 import DeductStock
-from shop.kernel.v1.kernel_pb2 import Line
-from shop.money import Money
 from shop.schemas import MoneyIn, MoneyOut, NewTransactionId, PageToken, TransactionId
 from shop.scopes import CATALOGUE
 
@@ -102,12 +102,7 @@ async def create_products(body: CreateProductsIn, key: IdempotencyKey) -> Create
 
     If a product already exists, its name and price are updated and its stock is unchanged.
     """
-    request = NewProducts(
-        [
-            NewProduct(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
-            for item in body.products
-        ]
-    )
+    request = msgspec.convert(body.model_dump(), NewProducts)
     await products.create_products(request, key=key)
     return CreatedProductsOut(products=ProductOut.from_objects(await products.get_products(request.skus)))
 
@@ -143,7 +138,7 @@ async def receive_stock(sku: Sku, body: StockDeliveryIn, key: IdempotencyKey) ->
 @router.post("/deductions", status_code=201)
 async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
     """Deduct stock for a distributed transaction, such as an order. If any product is short, none is deducted."""
-    request = DeductStock(lines=[Line(sku=line.sku, quantity=line.quantity) for line in body.lines])
+    request = to_message(DeductStock, lines=body.lines)
     deducted = await deduction(request, transaction_id=body.transaction_id, key=key)
     lines = DeductionLineOut.from_objects(deducted.lines)
     return StockMovementOut(transaction_id=body.transaction_id or deduction.transaction_id_for(key), lines=lines)
