@@ -85,17 +85,6 @@ class _ChargeRequest(msgspec.Struct, omit_defaults=True):
     may_ask_customer: bool = True
 
 
-class _VoidByKeyRequest(msgspec.Struct):
-    key: str
-    amount_minor: int
-    currency: str
-    reference: str
-
-
-class _RefundRequest(msgspec.Struct):
-    amount_minor: int
-
-
 class _FoundCharge(msgspec.Struct):
     charge_id: str
     key: str
@@ -231,12 +220,13 @@ class PaymentProvider:
 
     async def void(self, payment: Charged) -> None:
         """Void an authorisation by its idempotency key, which works even before the authorisation arrives."""
-        body = _build_void(payment)
+        key, amount = payment.payment_id, payment.amount
+        body = {"key": key, "amount_minor": amount.minor_units, "currency": amount.currency, "reference": key}
         await self._update_charge(payment, "void", "/v1/voids", body, lambda charge: charge.status == "voided")
 
     async def refund(self, payment: Charged) -> None:
         path, amount = f"{_charge_path(payment.provider_reference)}/refunds", payment.amount.minor_units
-        body = _RefundRequest(amount)
+        body = {"amount_minor": amount}
         await self._update_charge(payment, "refund", path, body, lambda charge: charge.refunded_minor == amount)
 
     async def _update_charge(
@@ -244,7 +234,7 @@ class PaymentProvider:
         payment: Charged,
         operation: str,
         path: str,
-        body: msgspec.Struct | None,
+        body: Mapping[str, object] | None,
         is_done: Callable[[_FoundCharge], bool],
     ) -> None:
         """Change a charge. After an answer that a retry would only repeat, read whether the change has happened."""
@@ -276,7 +266,7 @@ class PaymentProvider:
         return [item for item in reply.body.charges if (item.key, item.amount_minor, item.currency) == expected]
 
     async def _send(
-        self, payment: Charged, method: str, url: httpx.URL | str, key: str = "", body: msgspec.Struct | None = None
+        self, payment: Charged, method: str, url: httpx.URL | str, key: str = "", body: object = None
     ) -> _ProviderReply:
         """Send a request to the provider, with retries, and return the last response, whatever its status.
 
@@ -315,11 +305,6 @@ def _translate_client_error(error: Exception) -> DockyardError:
 
 def _charge_path(charge_id: str) -> str:
     return f"/v1/charges/{quote(charge_id, safe='')}"
-
-
-def _build_void(payment: Charged) -> _VoidByKeyRequest:
-    amount = payment.amount
-    return _VoidByKeyRequest(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
 
 
 def _asks_customer(reply: _ProviderReply) -> bool:
