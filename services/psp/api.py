@@ -31,7 +31,7 @@ from psp.domain import (
     CaptureOrVoidRequest,
     ChargeRequest,
     ChargeStatus,
-    RefundRequest,
+    Refund,
     VoidByKeyRequest,
     parse_card_kind,
 )
@@ -227,7 +227,7 @@ async def get_charge(charge_id: ChargeId) -> ChargeOut:
 @router.post("/charges/{charge_id}/refunds", status_code=201)
 async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> RefundOut:
     """Refund all or part of a captured charge, once per Idempotency-Key."""
-    return RefundOut.model_validate(await storage.refund(RefundRequest(key, charge_id, body.amount_minor)))
+    return RefundOut.model_validate(await storage.refund(Refund(key, charge_id, body.amount_minor)))
 
 
 @router.post("/charges/{charge_id}/captures", status_code=201)

@@ -112,13 +112,9 @@ class VoidByKeyRequest(msgspec.Struct, frozen=True):
     currency: str
 
 
-class RefundRequest(msgspec.Struct, frozen=True):
-    key: str
-    charge_id: str
-    amount_minor: int
-
-
 class Refund(msgspec.Struct, frozen=True):
+    """A refund of all or part of a charge, as it is requested and as it is stored."""
+
     key: str
     charge_id: str
     amount_minor: int
@@ -224,14 +220,13 @@ def capture_or_void_outcome(request: CaptureOrVoidRequest, stored: Charge | None
     return stored
 
 
-def refund_outcome(request: RefundRequest, stored: Refund | None, charge_exists: bool) -> Refund | DockyardError:
-    """Return the refund stored under a request's idempotency key, or an error if it is missing or differs."""
+def check_repeated_refund(request: Refund, stored: Refund | None, charge_exists: bool) -> None:
+    """Raise the error of a request that has refunded nothing, unless it repeats the refund stored under its key."""
     if stored is None:
         if not charge_exists:
-            return NotFoundError(f"there is no charge {request.charge_id}")
-        return RejectedError(
+            raise NotFoundError(f"there is no charge {request.charge_id}")
+        raise RejectedError(
             f"the refund of {request.amount_minor} exceeds the charge's refundable amount", code="refund-too-large"
         )
-    if (stored.charge_id, stored.amount_minor) != (request.charge_id, request.amount_minor):
-        return IdempotencyKeyReusedError("this Idempotency-Key was used for a different refund; use a new key")
-    return stored
+    if stored != request:
+        raise IdempotencyKeyReusedError("this Idempotency-Key was used for a different refund; use a new key")

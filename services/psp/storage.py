@@ -17,12 +17,11 @@ from psp.domain import (
     ChargeRequest,
     ChargeStatus,
     Refund,
-    RefundRequest,
     VoidByKeyRequest,
     capture_or_void_outcome,
     charge_outcome,
+    check_repeated_refund,
     matches_charge,
-    refund_outcome,
     reversal_outcome,
 )
 from psp.models import ChargeRow, RefundRow
@@ -137,18 +136,16 @@ async def void_by_key(request: VoidByKeyRequest) -> Charge:
     return outcome
 
 
-async def refund(request: RefundRequest) -> Refund:
+async def refund(request: Refund) -> Refund:
     """Refund a captured charge once per idempotency key, if enough of it is left."""
     if await service.context.database.execute_write(REFUND, msgspec.structs.asdict(request)):
-        return Refund(request.key, request.charge_id, request.amount_minor)
+        return request
     async with service.session() as session:
         charge = await session.get(ChargeRow, request.charge_id)
         row = await session.get(RefundRow, request.key)
         stored = Refund(row.key, row.charge_id, row.amount_minor) if row else None
-    outcome = refund_outcome(request, stored, charge is not None)
-    if isinstance(outcome, DockyardError):
-        raise outcome
-    return outcome
+    check_repeated_refund(request, stored, charge is not None)
+    return request
 
 
 async def get_charge(charge_id: str) -> Charge:
