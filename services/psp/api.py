@@ -25,6 +25,7 @@ from dockyard.http import (
 )
 from dockyard.validation import IDEMPOTENCY_KEY
 from psp import confirmations, simulation, storage
+from psp.confirmations import ConfirmationRequestOut
 from psp.domain import (
     DECLINES,
     UNKNOWN_CARD,
@@ -125,14 +126,6 @@ class ChargeOut(ResponseBody):
     status: ChargeStatus
 
 
-class ConfirmationRequestOut(ResponseBody):
-    """Response body for a charge that the customer must confirm. Void it if they do not in time."""
-
-    charge_id: str
-    confirmation_url: str
-    confirm_within_seconds: int
-
-
 class RefundOut(ResponseBody):
     key: str
     charge_id: str
@@ -213,8 +206,8 @@ async def charge(request: Request, body: ChargeIn, key: IdempotencyKey) -> Charg
         if error.code != UNKNOWN_CARD:
             raise
         return problem_response(422, error.code, error.message, request.scope)
-    if isinstance(result, confirmations.ConfirmationRequest):
-        return JSONResponse(ConfirmationRequestOut.model_validate(result).model_dump(), 202)
+    if isinstance(result, ConfirmationRequestOut):
+        return JSONResponse(result.model_dump(), 202)
     return DisconnectResponse() if result is None else ChargeOut.model_validate(result)
 
 

@@ -1,12 +1,12 @@
 """Charges that the customer must confirm (3-D Secure): how they start, and how the customer decides them."""
 
 import secrets
-from dataclasses import dataclass
 
 from sqlalchemy import ColumnElement, select
 from sqlalchemy.dialects.postgresql import insert
 
 from dockyard import DockyardError, NotFoundError
+from dockyard.http import ResponseBody
 from psp import webhooks
 from psp.domain import CardOption, Charge, ChargeRequest, ChargeStatus, charge_outcome, matches_charge, parse_options
 from psp.models import ChargeRow, ConfirmationRow
@@ -18,16 +18,15 @@ TOKEN_BYTES = 24
 CONFIRM_WITHIN_SECONDS, CONFIRM_BRIEFLY_WITHIN_SECONDS = 86_400, 2
 
 
-@dataclass(frozen=True, slots=True)
-class ConfirmationRequest:
-    """The answer to a charge that the customer must confirm. The merchant should void the charge after the time."""
+class ConfirmationRequestOut(ResponseBody):
+    """Response body for a charge that the customer must confirm. Void it if they do not in time."""
 
     charge_id: str
     confirmation_url: str
     confirm_within_seconds: int
 
 
-async def request_confirmation(request: ChargeRequest) -> ConfirmationRequest | Charge:
+async def request_confirmation(request: ChargeRequest) -> ConfirmationRequestOut | Charge:
     """Store an unconfirmed charge once per idempotency key.
 
     Like a real provider, the simulator repeats its first answer even if the customer has decided since.
@@ -58,11 +57,12 @@ async def request_confirmation(request: ChargeRequest) -> ConfirmationRequest | 
     return _describe(row)
 
 
-def _describe(row: ConfirmationRow) -> ConfirmationRequest:
+def _describe(row: ConfirmationRow) -> ConfirmationRequestOut:
     base_url = service.settings.public_url or f"http://127.0.0.1:{service.settings.http_port}"
     is_brief = CardOption.BRIEF in parse_options(row.options)
     seconds = CONFIRM_BRIEFLY_WITHIN_SECONDS if is_brief else CONFIRM_WITHIN_SECONDS
-    return ConfirmationRequest(row.charge_id, f"{base_url.rstrip('/')}{PAGE_PATH}/{row.token}", seconds)
+    url = f"{base_url.rstrip('/')}{PAGE_PATH}/{row.token}"
+    return ConfirmationRequestOut(charge_id=row.charge_id, confirmation_url=url, confirm_within_seconds=seconds)
 
 
 async def find_by_token(token: str) -> Charge:

@@ -6,7 +6,7 @@ from collections import OrderedDict
 from opentelemetry import trace
 
 from dockyard import DockyardError, OverloadedError, PermissionDeniedError, ServiceContext, UnavailableError
-from psp.confirmations import ConfirmationRequest, request_confirmation
+from psp.confirmations import ConfirmationRequestOut, request_confirmation
 from psp.domain import Charge, ChargeRequest, SimulatedBehaviour, choose_behaviour
 from psp.faults import INTERNAL_ERROR
 from psp.service import service
@@ -28,7 +28,7 @@ def attempts_by_key(_context: ServiceContext) -> OrderedDict[str, int]:
     return OrderedDict()
 
 
-async def charge(request: ChargeRequest) -> Charge | ConfirmationRequest | None:
+async def charge(request: ChargeRequest) -> Charge | ConfirmationRequestOut | None:
     """Charge a card, simulating the behaviour that its test token selects.
 
     Returns:
