@@ -4,7 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Generic, TypeVar
 
@@ -48,7 +48,6 @@ class ShopClient(Generic[P]):
     clock: Clock
     opened_at: datetime
     is_control: bool = False
-    _credentials: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def new_id(self, prefix: str = "tour") -> str:
         return IdGenerator(self.clock).new(prefix)
@@ -81,9 +80,7 @@ class ShopClient(Generic[P]):
         )
 
     def _build_headers(self, customer: str, key: str = "", scopes: Sequence[str] = ()) -> dict[str, str]:
-        if customer not in self._credentials:
-            self._credentials[customer] = _authorise(self.platform, customer, *scopes)
-        return {"Idempotency-Key": key or self.new_id(), **self._credentials[customer]}
+        return {"Idempotency-Key": key or self.new_id(), **_authorise(self.platform, customer, *scopes)}
 
     async def get_order(self, order_id: str, **query: int) -> Any:
         return await self.api.get("order", f"/v1/orders/{order_id}", params=query)
