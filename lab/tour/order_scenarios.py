@@ -145,7 +145,7 @@ async def repair(shop: ShopClient[Any], audience: Audience) -> list[Observation]
     await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
     audience.tell("She cancels it, and the refund is set to be rejected once.")
     saga_id = await shop.wait("the cancellation", lambda: shop.query("order", SELECT_CANCELLATION, order_id))
-    status, payment = await _read_repair_state(shop, saga_id)
+    status, payment = await shop.query("order", SELECT_SAGA_STATUS, saga_id), await shop.get_payment_status(order_id)
     try:
         for entry in await shop.read_log(saga_id, "Parked"):
             audience.tell(f"The saga is parked: {entry['reason']}.", "bad", order_id=order_id)
@@ -165,7 +165,7 @@ async def repair(shop: ShopClient[Any], audience: Audience) -> list[Observation]
     retries = await shop.read_log(saga_id, "Resumed")
     for entry in retries:
         audience.tell(f"The operator '{entry['operator']}' retries the step.", at=entry["at"])
-    _, repaired = await _read_repair_state(shop, saga_id)
+    repaired = await shop.get_payment_status(order_id)
     audience.tell(f"The saga has ended, and the card is {repaired}.", "good", order_id=order_id)
     return [
         guarantee(exactly("saga before the repair", status, "parked")),
@@ -176,12 +176,6 @@ async def repair(shop: ShopClient[Any], audience: Audience) -> list[Observation]
 
 async def _is_parked(shop: ShopClient[Any], saga_id: str) -> bool:
     return bool(await shop.query("order", SELECT_SAGA_STATUS, saga_id) == "parked")
-
-
-async def _read_repair_state(shop: ShopClient[Any], saga_id: str) -> tuple[str, str]:
-    """Return the status of a cancellation's saga, and that of its order's payment."""
-    payment = await shop.get_payment_status(saga_id.partition("/")[0])
-    return await shop.query("order", SELECT_SAGA_STATUS, saga_id), payment
 
 
 async def event_sourcing(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
