@@ -21,6 +21,7 @@ from lab.card_statement import read_card_statement
 from lab.load.order_generator import build_address
 from lab.playground import scenarios
 from lab.playground.load import LOAD_JOB, SAMPLE_RATE, AdjustableLoad
+from lab.playground.scenarios import get_platform
 from shop.cli.sample_data import PRODUCTS
 from shop.coordination_modes import CoordinationMode
 from shop.scopes import STAFF
@@ -83,13 +84,12 @@ async def _load_order(page: ConsoleRequest, mode: str, order_id: str) -> dict[st
     """Return the values of an order's tile. The card statement is None until the order has ended."""
     order: dict[str, Any] = {"mode": mode, "id": order_id, "error": ""}
     order |= dict.fromkeys(("found", "statement", "confirmation"))
-    assert page.console.development is not None, "the playground exists only in development"
     try:
         found = order["found"] = order_id and await page.admin.get_transaction(order_id, "order")
         if found and found["transaction"]["status"] == "ended":
-            order["statement"] = await read_card_statement(page.console.development, order_id)
+            order["statement"] = await read_card_statement(get_platform(page), order_id)
         elif found and found["transaction"]["state"] == "waiting":
-            order["confirmation"] = await asyncio.to_thread(_find_confirmation, page.console.development, order_id)
+            order["confirmation"] = await asyncio.to_thread(_find_confirmation, get_platform(page), order_id)
     except DockyardError as error:
         order["error"] = error.message
     return order
@@ -104,16 +104,14 @@ def _find_confirmation(platform: PlatformEndpoints, order_id: str) -> Any:
 @router.post("/orders")
 async def place_orders(page: ConsoleRequest, form: Annotated[OrderForm, Form()]) -> Response:
     modes = MODES if form.mode == "all" else [form.mode]
-    orders = [f"{mode}:{await asyncio.to_thread(_place_order, page, form, mode)}" for mode in modes]
+    orders = [f"{mode}:{await asyncio.to_thread(_place_order, get_platform(page), form, mode)}" for mode in modes]
     if form.mode == "all":
         orders = [order for order in orders if order != f"{CoordinationMode.NAIVE}:"]
     return page.console.redirect(page.console.url(PATH, order=orders))
 
 
-def _place_order(page: ConsoleRequest, form: OrderForm, mode: str) -> str:
+def _place_order(platform: PlatformEndpoints, form: OrderForm, mode: str) -> str:
     """Place an order without waiting for its outcome, and return its id, or an empty one if `naive` is not allowed."""
-    platform = page.console.development
-    assert platform is not None, "the playground exists only in development"
     body = {
         "lines": [{"sku": form.sku, "quantity": 1}],
         "card_token": form.card,
@@ -146,11 +144,10 @@ async def change_load(
     rate: Annotated[int, Form(ge=0, le=max(RATES))] = SAMPLE_RATE,
     back: Annotated[str, Form()] = "",
 ) -> Response:
-    console, platform = page.console, page.console.development
-    assert platform is not None, "the playground exists only in development"
+    console = page.console
     if rate:
         load.set_rate(rate)
-        console.jobs.start(LOAD_JOB, lambda: load.run(platform, console.clock))
+        console.jobs.start(LOAD_JOB, lambda: load.run(get_platform(page), console.clock))
     else:
         await console.jobs.stop(LOAD_JOB)
     return console.redirect(back)

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Form, Response
 
 from dockyard import ConflictError, NotFoundError
-from dockyard_cli import ConsoleRequest
+from dockyard_cli import ConsoleRequest, PlatformEndpoints
 from lab.playground.load import LOAD_JOB
 from lab.tour.audience import Audience
 from lab.tour.client import open_shop
@@ -40,6 +40,11 @@ class Playback(Audience):
         return not self.should_repair
 
 
+def get_platform(page: ConsoleRequest) -> PlatformEndpoints:
+    assert page.console.development is not None, "the playground exists only in development"
+    return page.console.development
+
+
 def get_last_playback(page: ConsoleRequest) -> Playback:
     return getattr(page.request.app.state, "playback", Playback())
 
@@ -52,8 +57,7 @@ def load_scenarios(page: ConsoleRequest) -> dict[str, Any]:
 
 @router.post("/scenarios")
 async def start_scenario(page: ConsoleRequest, name: Annotated[str, Form()]) -> Response:
-    console, platform = page.console, page.console.development
-    assert platform is not None, "the playground exists only in development"
+    console = page.console
     if name not in SCENARIOS:
         raise NotFoundError(f"there is no such scenario: choose from {', '.join(SCENARIOS)}")
     if console.jobs.is_running(JOB):
@@ -64,7 +68,7 @@ async def start_scenario(page: ConsoleRequest, name: Annotated[str, Form()]) -> 
         if console.jobs.is_running(LOAD_JOB):
             playback.tell("The other traffic stops, because it would change what the scenario observes.")
             await console.jobs.stop(LOAD_JOB)
-        async with open_shop(platform) as shop:
+        async with open_shop(get_platform(page)) as shop:
             playback.observations = await SCENARIOS[name].run(shop, playback)
 
     console.jobs.start(JOB, play)
