@@ -18,11 +18,11 @@ import typer
 import uvloop
 
 from dockyard.audit import wait_until_settled
-from dockyard.db.postgres import connect_as_reader
 from dockyard.errors import UnavailableError
 from dockyard_cli import JsonOption
 from dockyard_cli.local.options import PlatformOptions
 from lab.benchmarks.growth_report import GrowthReport, Period, ProcessMemory, build_report, describe, render
+from lab.database import open_connection
 from lab.load.closed_loop import LoadResults, quantile
 from lab.load.machine import read_private_bytes, read_resident_bytes, read_tree_cpu_seconds
 from lab.load.order_generator import BENCHMARK_SHARES
@@ -187,11 +187,8 @@ async def read_table_bytes(database_urls: Mapping[str, str]) -> dict[str, int]:
     """Return the size of each table with its indexes, by names such as `order.events`."""
     sizes: dict[str, int] = {}
     for service, url in database_urls.items():
-        connection = await connect_as_reader(url)
-        try:
+        async with open_connection(url) as connection:
             sizes |= {f"{service}.{table}": size for table, size in await connection.fetch(SELECT_TABLE_SIZES)}
-        finally:
-            await connection.close()
     return sizes
 
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import asyncpg
 
-from dockyard.db.postgres import connect
 from dockyard.errors import UnavailableError
 from lab.compare.consistency_windows import OrderHistory, RecordedStepOperation
 from lab.compare.result import RejectedOrderBillingSummary
+from lab.database import open_connection
 from shop.service_names import PARTICIPANTS
 
 # Ample for several hundred thousand rows.
@@ -112,10 +112,7 @@ def summarise_statements(order_ids: Collection[str], rows: list[tuple[str, str, 
 
 async def _fetch_rows(service: str, urls: Mapping[str, str], query: str, *values: Any) -> list[tuple[Any, ...]]:
     try:
-        connection = await connect(urls[service], command_timeout=QUERY_TIMEOUT_SECONDS)
-        try:
+        async with open_connection(urls[service], QUERY_TIMEOUT_SECONDS) as connection:
             return [tuple(row) for row in await connection.fetch(query, *values)]
-        finally:
-            await connection.close()
     except (OSError, TimeoutError, asyncpg.PostgresError) as error:
         raise UnavailableError(f"cannot read the {service} database ({error}): run `dockyard status`") from error

@@ -14,9 +14,9 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from dockyard.db.postgres import connect
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
+from lab.database import open_connection
 from lab.drill.cart_client import (
     ACKNOWLEDGED_METRIC,
     ADDITIONS_PER_DEVICE,
@@ -86,13 +86,12 @@ async def _proxy_inventory(env: DrillEnvironment, network: FaultProxyNetwork) ->
 
 async def _wait_for_cached_stock(env: DrillEnvironment) -> None:
     """Wait until the order service has the stock level that it will serve during the partition."""
-    connection = await connect(env.platform.database_urls["order"])
-    try:
-        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            while await connection.fetchval("SELECT available FROM catalogue WHERE sku = $1", SKU) is None:
-                await env.clock.sleep(PAUSE_SECONDS)
-    finally:
-        await connection.close()
+    async with (
+        open_connection(env.platform.database_urls["order"]) as connection,
+        asyncio.timeout(WAIT_TIMEOUT_SECONDS),
+    ):
+        while await connection.fetchval("SELECT available FROM catalogue WHERE sku = $1", SKU) is None:
+            await env.clock.sleep(PAUSE_SECONDS)
 
 
 class _Shoppers:

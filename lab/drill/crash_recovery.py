@@ -2,8 +2,8 @@
 
 import asyncio
 
-from dockyard.db.postgres import connect
 from dockyard.errors import InDoubtError, UnavailableError
+from lab.database import open_connection
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.report import DrillResult, MetricLowerLimit, MetricUpperLimit
@@ -35,8 +35,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     env.on_progress(f"stopping {STOPPED_SERVICE} and placing up to {ORDERS_MAX:,} orders")
     await asyncio.to_thread(env.platform.stop, STOPPED_SERVICE)
     await _place_orders(env, seconds)
-    database = await connect(env.platform.database_urls["order"])
-    try:
+    async with open_connection(env.platform.database_urls["order"]) as database:
         killed_at = await database.fetchval("SELECT now()")
         in_flight, _ = await database.fetchrow(UNFINISHED_SAGAS_SQL, killed_at)
         unfinished = in_flight
@@ -56,8 +55,6 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
             if not unfinished:
                 break
             await env.clock.sleep(POLL_INTERVAL_SECONDS)
-    finally:
-        await database.close()
     return DrillResult(
         protected,
         {

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import asdict, replace
 from itertools import cycle, pairwise
 
-from dockyard.db.postgres import connect
 from dockyard.errors import UnavailableError
 from dockyard_cli.local.database_cluster import ClusterMember
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
+from lab.database import open_connection
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient
@@ -142,12 +142,8 @@ def _find_primary(members: Sequence[ClusterMember]) -> str:
 
 
 async def _count_lost(env: DrillEnvironment, acknowledged: Collection[str]) -> int:
-    connection = await connect(env.platform.database_urls["order"])
-    try:
-        found = await connection.fetchval(COUNT_ORDERS, [*acknowledged])
-    finally:
-        await connection.close()
-    return len(acknowledged) - int(found)
+    async with open_connection(env.platform.database_urls["order"]) as connection:
+        return len(acknowledged) - int(await connection.fetchval(COUNT_ORDERS, [*acknowledged]))
 
 
 FAILOVER_DRILL = DrillDefinition(

@@ -17,7 +17,7 @@ from statistics import median
 import asyncpg
 
 from dockyard.clock import Clock
-from dockyard.db.postgres import connect
+from lab.database import open_connection
 from lab.load.machine import read_tree_cpu_seconds
 
 PRODUCT_COUNT = 1000
@@ -94,8 +94,7 @@ def summarise_latencies(latencies: Sequence[float], seconds: float, cpu_seconds:
 @asynccontextmanager
 async def temporary_schema(url: str, schema: str, ddl: str) -> AsyncIterator[None]:
     """Create a database schema, run `ddl` in it, and drop the schema when the `async with` block ends."""
-    connection = await connect(url)
-    try:
+    async with open_connection(url) as connection:
         await connection.execute(
             f"DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema}; SET search_path = {schema}"
         )
@@ -104,8 +103,6 @@ async def temporary_schema(url: str, schema: str, ddl: str) -> AsyncIterator[Non
             yield
         finally:
             await connection.execute(f"DROP SCHEMA {schema} CASCADE")
-    finally:
-        await connection.close()
 
 
 async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":

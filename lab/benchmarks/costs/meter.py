@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from dockyard.db.postgres import connect
 from lab.benchmarks.costs import counted_service
 from lab.benchmarks.costs.counted_service import COUNTERS
 from lab.benchmarks.costs.figures import CALLS, COMMITS, ROUND_TRIPS, TASKS
+from lab.database import open_connection
 
 # A statement's later lines are indented.
 LOG_ENTRY = re.compile(r"^\S+ \S+ \S+ \[(\d+)\] (\S+) LOG:  (?:statement|execute [^:]*): (.*(?:\n\t.*)*)", re.MULTILINE)
@@ -24,10 +24,9 @@ def counting_entry_point(directory: Path) -> tuple[str, str]:
 
 async def log_statements(admin_url: str) -> None:
     """Make a PostgreSQL server log each statement of every connection."""
-    connection = await connect(admin_url)
-    await connection.execute("ALTER SYSTEM SET log_statement = 'all'")
-    await connection.execute("SELECT pg_reload_conf()")
-    await connection.close()
+    async with open_connection(admin_url) as connection:
+        await connection.execute("ALTER SYSTEM SET log_statement = 'all'")
+        await connection.execute("SELECT pg_reload_conf()")
 
 
 class Meter:

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from dockyard.clock import SystemClock
-from dockyard.db.postgres import connect
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import postgres
 from dockyard_cli.local.child_process import server_user
@@ -16,6 +15,7 @@ from dockyard_cli.local.database_provisioning import DatabaseSpec, provision_dat
 from dockyard_cli.local.polling import last_error_line, wait_until
 from dockyard_cli.local.ports import free_port
 from lab.benchmarks.peers.checkout_steps import DDL_BY_DATABASE
+from lab.database import open_connection
 
 PREFIX = "peers_"
 START_TIMEOUT_SECONDS = 60.0
@@ -47,7 +47,6 @@ async def create_databases(admin_url: str, engines: Iterable[str]) -> Mapping[st
     specs = [DatabaseSpec(name, PREFIX + name, secrets.token_hex()) for name in (*DDL_BY_DATABASE, *engines)]
     urls = {name: found.service for name, found in (await provision_databases(admin_url, specs)).items()}
     for name, ddl in DDL_BY_DATABASE.items():
-        connection = await connect(urls[name])
-        await connection.execute(ddl)
-        await connection.close()
+        async with open_connection(urls[name]) as connection:
+            await connection.execute(ddl)
     return urls

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import count
 
 from dockyard.clock import SystemClock
-from dockyard.db.postgres import connect
 from dockyard_cli.system import HOST
 from lab.benchmarks.peers.checkout_steps import CONFIRMED, DDL_BY_DATABASE, REJECTED, is_rejected
+from lab.database import open_connection
 from lab.load.http_client import HttpConnection, encode_post
 from lab.load.machine import read_tree_cpu_seconds
 from lab.load.sql_baseline import BaselineResult, run_load, summarise_latencies
@@ -86,8 +86,5 @@ class LoadGenerator:
         return len(self._finished)
 
     async def _query(self, database: str, statement: str) -> list[tuple[int, ...]]:
-        connection = await connect(self._database_urls[database])
-        try:
+        async with open_connection(self._database_urls[database]) as connection:
             return [tuple(row) for row in await connection.fetch(statement)]
-        finally:
-            await connection.close()
