@@ -5,15 +5,19 @@ The measurements read /proc, so they need Linux.
 
 import os
 import platform
+from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
+
+from dockyard.process.liveness import read_proc_stat
 
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 # Fields of /proc/PID/stat after the command name (proc(5)).
-_PARENT, _USER, _SYSTEM, _CHILDREN_USER, _CHILDREN_SYSTEM = 1, 11, 12, 13, 14
+_PARENT = 1
+# The user and system time of the process, and of the children that it has waited for.
+_CPU_TICKS = slice(11, 15)
 
 
 def describe_machine() -> dict[str, str | int | float]:
@@ -49,7 +53,7 @@ def read_resident_bytes(pid: int) -> int:
 
 def read_private_bytes(root: int) -> int:
     """Return the resident memory of a process and its children, without shared memory and files. Linux only."""
-    children = [pid for pid, process in _read_processes().items() if process.parent_pid == root]
+    children = [pid for pid, stat in _read_processes().items() if int(stat[_PARENT]) == root]
     pages = 0
     for pid in (root, *children):
         with suppress(FileNotFoundError, ProcessLookupError):
@@ -58,51 +62,23 @@ def read_private_bytes(root: int) -> int:
     return pages * _PAGE_BYTES
 
 
-@dataclass(frozen=True, slots=True)
-class _ProcessStat:
-    parent_pid: int
-    own_seconds: float
-    reaped_seconds: float
-
-
 def read_tree_cpu_seconds(roots: Collection[int]) -> Mapping[int, float]:
     """Return the user and system CPU seconds of each root process plus its descendants, including exited ones.
 
     Works on Linux only.
     """
     processes = _read_processes()
-    children: dict[int, list[int]] = {}
-    for pid, process in processes.items():
-        children.setdefault(process.parent_pid, []).append(pid)
-    return {root: _sum_subtree(root, processes, children) for root in roots}
+    children: dict[int, list[int]] = defaultdict(list)
+    for pid, stat in processes.items():
+        children[int(stat[_PARENT])].append(pid)
+
+    def sum_ticks(pid: int) -> int:
+        return sum(map(int, processes[pid][_CPU_TICKS])) + sum(map(sum_ticks, children[pid]))
+
+    return {root: sum_ticks(root) / _TICKS_PER_SECOND if root in processes else 0.0 for root in roots}
 
 
-def _sum_subtree(root: int, processes: Mapping[int, _ProcessStat], children: Mapping[int, list[int]]) -> float:
-    seconds, stack = 0.0, [root]
-    while stack:
-        pid = stack.pop()
-        process = processes.get(pid)
-        if process is not None:
-            seconds += process.own_seconds + process.reaped_seconds
-            stack.extend(children.get(pid, ()))
-    return seconds
-
-
-def _read_processes() -> dict[int, _ProcessStat]:
-    processes = {}
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            try:
-                stat = (entry / "stat").read_text()
-            except (FileNotFoundError, ProcessLookupError):
-                continue
-            processes[int(entry.name)] = _parse_stat(stat)
-    return processes
-
-
-def _parse_stat(stat: str) -> _ProcessStat:
-    # The command name is in parentheses and may contain anything, spaces included.
-    fields = stat[stat.rindex(")") + 2 :].split()
-    own_ticks = int(fields[_USER]) + int(fields[_SYSTEM])
-    reaped_ticks = int(fields[_CHILDREN_USER]) + int(fields[_CHILDREN_SYSTEM])
-    return _ProcessStat(int(fields[_PARENT]), own_ticks / _TICKS_PER_SECOND, reaped_ticks / _TICKS_PER_SECOND)
+def _read_processes() -> dict[int, list[str]]:
+    """Return the fields of /proc/PID/stat of every process, by its id."""
+    pids = (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit())
+    return {pid: stat for pid in pids if (stat := read_proc_stat(pid))}
