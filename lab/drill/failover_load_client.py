@@ -1,14 +1,21 @@
 """A load client that fails over between replicas: it retries on the next one with the same idempotency key."""
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import cycle
 
 import msgspec
 
 from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError
-from lab.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody, RetryWindow, encode_order
+from lab.load.closed_loop import (
+    OUTAGE_SECONDS_MAX,
+    RETRYABLE_STATUSES,
+    SUCCESS_STATUSES,
+    OrderResponseBody,
+    encode_order,
+)
 from lab.load.http_client import HttpConnection
 from lab.load.order_generator import GeneratedOrder
 
@@ -69,22 +76,24 @@ class FailoverLoadClient:
     async def _run_client(self, first_replica: str, stop: asyncio.Event) -> None:
         names = [*self._addresses]
         index = names.index(first_replica)
-        connections = {name: HttpConnection(*self._addresses[name]) for name in names[index:] + names[:index]}
+        connections = [HttpConnection(*self._addresses[name]) for name in names[index:] + names[:index]]
         try:
             while not stop.is_set():
-                await self._place_order(next(self._orders), connections)
+                await self._place_order(next(self._orders), first_replica, connections)
         finally:
-            for connection in connections.values():
+            for connection in connections:
                 connection.close()
 
-    async def _place_order(self, order: GeneratedOrder, connections: Mapping[str, HttpConnection]) -> None:
-        names = [*connections]
+    async def _place_order(
+        self, order: GeneratedOrder, first_replica: str, connections: Sequence[HttpConnection]
+    ) -> None:
         started_at, last_error = self._clock.monotonic(), ""
-        for attempt in RetryWindow(self._clock).attempts():
-            name = names[(attempt - 1) % len(names)]
-            request = encode_order(connections[name].host, order, PREFER_WAIT_SECONDS)
+        for attempt, connection in enumerate(cycle(connections), 1):
+            if self._clock.monotonic() - started_at >= OUTAGE_SECONDS_MAX:
+                break
+            request = encode_order(connection.host, order, PREFER_WAIT_SECONDS)
             try:
-                response = await connections[name].send(request, PREFER_WAIT_SECONDS + 1)
+                response = await connection.send(request, PREFER_WAIT_SECONDS + 1)
             except (UnavailableError, InDoubtError) as error:
                 last_error = error.message
                 await self._clock.sleep(RETRY_DELAY_SECONDS)
@@ -94,7 +103,7 @@ class FailoverLoadClient:
                 self.results.acknowledged.add(accepted.order_id)
                 if accepted.status != "pending":
                     latency_seconds = self._clock.monotonic() - started_at
-                    self.results.finished.append(OrderTiming(names[0], started_at, latency_seconds, attempt))
+                    self.results.finished.append(OrderTiming(first_replica, started_at, latency_seconds, attempt))
                     return
             last_error = f"HTTP {response.status}"
             if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:

@@ -101,27 +101,6 @@ def quantile(values: Sequence[float], fraction: float) -> float:
     return ordered[max(math.ceil(fraction * len(ordered)), 1) - 1]
 
 
-class RetryWindow:
-    """The period in which a client retries an order. It restarts with each successful response."""
-
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._opened_at = clock.monotonic()
-
-    def attempts(self) -> Iterator[int]:
-        """Yield attempt numbers from 1, until `OUTAGE_SECONDS_MAX` have passed since the window (re)started."""
-        return itertools.takewhile(
-            lambda _: self._clock.monotonic() - self._opened_at < OUTAGE_SECONDS_MAX, itertools.count(1)
-        )
-
-    def restart(self) -> None:
-        self._opened_at = self._clock.monotonic()
-
-
-def outage_error() -> InDoubtError:
-    return InDoubtError(f"the order service did not accept the order within {OUTAGE_SECONDS_MAX:.0f} s")
-
-
 def encode_order(host: str, order: GeneratedOrder, wait_seconds: int = 0, *, traced: bool = False) -> bytes:
     """Encode the HTTP request that places an order."""
     body = msgspec.json.encode(order.body)
@@ -130,43 +109,64 @@ def encode_order(host: str, order: GeneratedOrder, wait_seconds: int = 0, *, tra
     )
 
 
+async def send_until_finished(
+    send: Callable[[], Awaitable[OrderResponseBody | None]], order: GeneratedOrder, clock: Clock
+) -> FinishedOrderResult:
+    """Repeat an order's request, with the same idempotency key, until the order has a final status.
+
+    `send` makes one attempt, and returns None after an error that can be retried.
+
+    Raises:
+        OrderTimeoutError: If the order is still pending when its timeout has (almost) expired.
+        InDoubtError: If no attempt succeeds for `OUTAGE_SECONDS_MAX`.
+    """
+    started_at = responded_at = clock.monotonic()
+    attempts = 0
+    while clock.monotonic() - responded_at < OUTAGE_SECONDS_MAX:
+        attempts += 1
+        if (response := await send()) is None:
+            await asyncio.sleep(RETRY_DELAY_SECONDS)
+            continue
+        responded_at = clock.monotonic()
+        elapsed = responded_at - started_at
+        if response.status != "pending":
+            return FinishedOrderResult(
+                order, response.order_id, str(response.status), response.reason, elapsed, attempts
+            )
+        if elapsed + RETRY_DELAY_SECONDS >= order.timeout_seconds:
+            raise OrderTimeoutError(response.order_id, elapsed)
+    raise InDoubtError(f"the order service did not accept the order within {OUTAGE_SECONDS_MAX:.0f} s")
+
+
 async def place_over_http(
     connection: HttpConnection, order: GeneratedOrder, clock: Clock, *, traced: bool = False
 ) -> FinishedOrderResult:
-    """Place an order over HTTP and wait for its final status, retrying with the same idempotency key.
+    """Place an order over HTTP and wait for its final status.
 
     Raises:
-        OrderTimeoutError: If the order is still pending after its timeout.
-        InDoubtError: If no attempt succeeds for `OUTAGE_SECONDS_MAX`.
-        DockyardError: If the response is an error that cannot be retried.
+        DockyardError: If the response is an error that cannot be retried, or as `send_until_finished` does.
     """
     request = encode_order(connection.host, order, get_wait_seconds(order), traced=traced)
-    started_at, window = clock.monotonic(), RetryWindow(clock)
-    for attempt in window.attempts():
-        try:
-            response = await connection.send(request, PREFER_WAIT_SECONDS + 5)
-        except (UnavailableError, InDoubtError):
-            await asyncio.sleep(RETRY_DELAY_SECONDS)
-            continue
-        parsed = _parse_body(response)
-        elapsed = clock.monotonic() - started_at
-        if response.status in SUCCESS_STATUSES and parsed.status != "pending":
-            return FinishedOrderResult(order, parsed.order_id, str(parsed.status), parsed.reason, elapsed, attempt)
-        if parsed.code == TOO_MANY_FAILED_ORDERS:
-            raise InvalidRequestError(
-                "the simulated customers have used up their failed orders for this hour: "
-                "raise the limit with `dockyard up --set order.failed_orders_per_hour_max=100000`",
-                code=TOO_MANY_FAILED_ORDERS,
-            )
-        if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:
-            raise DockyardError(f"HTTP {response.status} {parsed.code}", code=parsed.code)
-        if response.status in RETRYABLE_STATUSES:
-            await asyncio.sleep(RETRY_DELAY_SECONDS)
-        elif has_timed_out(order, elapsed):
-            raise OrderTimeoutError(parsed.order_id, elapsed)
-        else:
-            window.restart()
-    raise outage_error()
+    return await send_until_finished(partial(_send_order, connection, request), order, clock)
+
+
+async def _send_order(connection: HttpConnection, request: bytes) -> OrderResponseBody | None:
+    try:
+        response = await connection.send(request, PREFER_WAIT_SECONDS + 5)
+    except (UnavailableError, InDoubtError):
+        return None
+    parsed = _parse_body(response)
+    if response.status in SUCCESS_STATUSES:
+        return parsed
+    if parsed.code == TOO_MANY_FAILED_ORDERS:
+        raise InvalidRequestError(
+            "the simulated customers have used up their failed orders for this hour: "
+            "raise the limit with `dockyard up --set order.failed_orders_per_hour_max=100000`",
+            code=TOO_MANY_FAILED_ORDERS,
+        )
+    if response.status in RETRYABLE_STATUSES:
+        return None
+    raise DockyardError(f"HTTP {response.status} {parsed.code}", code=parsed.code)
 
 
 async def check_coordination_allowed(host: str, port: int, coordination: str, token: str, clock: Clock) -> None:
@@ -199,11 +199,6 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, to
 def get_wait_seconds(order: GeneratedOrder) -> int:
     """Return the number of seconds for which one request asks the server to wait for the order to finish."""
     return min(PREFER_WAIT_SECONDS, int(order.timeout_seconds))
-
-
-def has_timed_out(order: GeneratedOrder, elapsed_seconds: float) -> bool:
-    """Return whether the client should stop polling a pending order, because its timeout has (almost) expired."""
-    return elapsed_seconds + RETRY_DELAY_SECONDS >= order.timeout_seconds
 
 
 def _parse_body(response: HttpResponse) -> OrderResponseBody:

@@ -9,13 +9,10 @@ from dockyard.errors import InDoubtError, OverloadedError, RequestInProgressErro
 from dockyard.grpc.errors import from_rpc_error
 from lab.load.closed_loop import (
     PREFER_WAIT_SECONDS,
-    RETRY_DELAY_SECONDS,
     FinishedOrderResult,
-    OrderTimeoutError,
-    RetryWindow,
+    OrderResponseBody,
     get_wait_seconds,
-    has_timed_out,
-    outage_error,
+    send_until_finished,
 )
 from lab.load.order_generator import GeneratedOrder
 from shop.kernel.v1 import kernel_pb2
@@ -39,31 +36,23 @@ RETRYABLE_ERRORS = (UnavailableError, OverloadedError, InDoubtError, RequestInPr
 async def place_over_grpc(
     stub: "order_pb2_grpc.OrderServiceAsyncStub", order: GeneratedOrder, clock: Clock
 ) -> FinishedOrderResult:
-    """Place an order over gRPC and wait for its final status, retrying with the same idempotency key.
+    """Place an order over gRPC and wait for its final status.
 
     Raises:
-        OrderTimeoutError: If the order is still pending after its timeout.
-        DockyardError: If an error cannot be retried, or no attempt succeeds for `OUTAGE_SECONDS_MAX`.
+        DockyardError: If an error cannot be retried, or as `send_until_finished` does.
     """
     request, metadata = _build_request(order), (("authorization", f"Bearer {order.token}"),)
-    started_at, window = clock.monotonic(), RetryWindow(clock)
-    for attempt in window.attempts():
+
+    async def send() -> OrderResponseBody | None:
         try:
-            response = await stub.PlaceOrder(request, metadata=metadata, timeout=PREFER_WAIT_SECONDS + 5)
+            placed = (await stub.PlaceOrder(request, metadata=metadata, timeout=PREFER_WAIT_SECONDS + 5)).order
         except grpc.aio.AioRpcError as rpc_error:
-            error = from_rpc_error(rpc_error)
-            if not isinstance(error, RETRYABLE_ERRORS):
-                raise error from rpc_error
-            await clock.sleep(RETRY_DELAY_SECONDS)
-            continue
-        status = STATUS_NAMES.get(response.order.status, "unknown")
-        elapsed = clock.monotonic() - started_at
-        if status != "pending":
-            return FinishedOrderResult(order, response.order.order_id, status, response.order.reason, elapsed, attempt)
-        if has_timed_out(order, elapsed):
-            raise OrderTimeoutError(response.order.order_id, elapsed)
-        window.restart()
-    raise outage_error()
+            if isinstance(error := from_rpc_error(rpc_error), RETRYABLE_ERRORS):
+                return None
+            raise error from rpc_error
+        return OrderResponseBody(placed.order_id, STATUS_NAMES.get(placed.status, "unknown"), placed.reason)
+
+    return await send_until_finished(send, order, clock)
 
 
 def _build_request(order: GeneratedOrder) -> order_pb2.PlaceOrderRequest:
