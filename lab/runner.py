@@ -26,8 +26,8 @@ from lab.load.order_generator import (
     LIFTED_ORDER_LIMITS,
     GeneratedOrder,
     OrderFailureScenario,
-    OrderGenerator,
     OrderSize,
+    generate_orders,
 )
 from lab.load.seed import seed_platform
 from lab.load.tokens import sign_tokens
@@ -88,8 +88,7 @@ class Runner(Generic[P_co]):
 
         `shares` gives the probability of each simulated failure. By default, all orders are valid.
         """
-        tokens = self.tokens.customers
-        return iter(OrderGenerator(seed, shares or {}, lines, self.new_key_prefix(), coordination, tokens=tokens))
+        return generate_orders(self.new_key_prefix(), self.tokens.customers, coordination, shares, lines, seed)
 
     def take_for(self, seconds: float, orders: Iterator[GeneratedOrder]) -> Iterator[GeneratedOrder]:
         """Return a series of orders that ends `seconds` from now."""

@@ -13,7 +13,7 @@ from lab.load.open_loop import (
     p99_ms,
     unserved_percent,
 )
-from lab.load.order_generator import OrderGenerator, OrderSize
+from lab.load.order_generator import generate_orders
 
 # The load of the noisy customer and of all the others, as multiples of the capacity.
 NOISE_FACTOR, BYSTANDER_FACTOR = 1.2, 0.2
@@ -65,8 +65,7 @@ async def send_noise(
     address: tuple[str, int], token: str, key_prefix: str, orders_per_s: float, seconds: float
 ) -> float:
     """Flood the order API with orders from a single customer, and return the percentage not served in time."""
-    orders = iter(OrderGenerator(1, {}, OrderSize.ONE, key_prefix, tokens=[token]))
-    generator = OpenLoopLoadGenerator(address, orders, SystemClock())
+    generator = OpenLoopLoadGenerator(address, generate_orders(key_prefix, [token]), SystemClock())
     samples = await generator.run(orders_per_s, seconds)
     generator.close()
     return unserved_percent(samples)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from itertools import cycle
+from itertools import count, cycle
 from random import Random
 from typing import Any
 from zlib import crc32
@@ -74,6 +74,8 @@ CARD_TOKENS: Mapping[OrderFailureScenario, str] = {
     OrderFailureScenario.LOST_RESPONSE: "tok_lost_response",
     OrderFailureScenario.FLAKY_PROVIDER: "tok_flaky",
 }
+INVALID_SKUS = {OrderFailureScenario.UNKNOWN_ITEM: UNKNOWN_SKU, OrderFailureScenario.SOLD_OUT: SOLD_OUT_SKU}
+ZONES = {OrderFailureScenario.UNSERVED_ZONE: UNSERVED_ZONE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,75 +144,55 @@ def nurand(random: Random, a: int, c: int, low: int, high: int) -> int:
     return ((random.randint(0, a) | random.randint(low, high)) + c) % (high - low + 1) + low
 
 
-class OrderGenerator:
-    """An endless, reproducible generator of random orders for load tests.
+def generate_orders(
+    key_prefix: str,
+    tokens: Sequence[str],
+    coordination: str = CoordinationMode.ORCHESTRATED.value,
+    shares: Mapping[OrderFailureScenario, float] | None = None,
+    lines: OrderSize = OrderSize.ONE,
+    seed: int = 1,
+) -> Iterator[GeneratedOrder]:
+    """Yield an endless, reproducible series of random orders for load tests.
 
     `shares` gives the probability of each simulated failure, such as a declined card. `tokens` holds one access token
     per customer. The customers take turns, and also share the failures evenly, so that none reaches its limits early.
     """
-
-    def __init__(
-        self,
-        seed: int,
-        shares: Mapping[OrderFailureScenario, float],
-        lines: OrderSize,
-        key_prefix: str,
-        coordination: str = "orchestrated",
-        *,
-        tokens: Sequence[str],
-    ) -> None:
-        self._random = Random(seed)
-        self._item_c = self._random.randint(0, ITEM_A)
-        self._shares = dict(shares)
-        self._lines = lines
-        self._key_prefix = key_prefix
-        self._coordination = coordination
-        first = crc32(key_prefix.encode()) % len(tokens)
-        turns = [*tokens[first:], *tokens[:first]]
-        self._ordinary_tokens, self._failing_tokens = cycle(turns), cycle(reversed(turns))
-        self._count = 0
-
-    def __iter__(self) -> Iterator[GeneratedOrder]:
-        while True:
-            yield self.next()
-
-    def next(self) -> GeneratedOrder:
-        self._count += 1
-        scenario = self._pick_scenario()
-        token = next(self._ordinary_tokens if scenario is OrderFailureScenario.NONE else self._failing_tokens)
+    random = Random(seed)
+    item_c = random.randint(0, ITEM_A)
+    first = crc32(key_prefix.encode()) % len(tokens)
+    turns = [*tokens[first:], *tokens[:first]]
+    ordinary_tokens, failing_tokens = cycle(turns), cycle(reversed(turns))
+    for number in count(1):
+        scenario = _pick_scenario(random, shares or {})
+        token = next(ordinary_tokens if scenario is OrderFailureScenario.NONE else failing_tokens)
         body = {
-            "lines": self._generate_lines(scenario),
+            "lines": _generate_lines(random, item_c, lines, scenario),
             "card_token": CARD_TOKENS.get(scenario, "tok_ok"),
-            "ship_to": self._generate_address(
-                UNSERVED_ZONE if scenario is OrderFailureScenario.UNSERVED_ZONE else None
-            ),
-            "coordination": self._coordination,
+            "ship_to": build_address(random.randint(1, 200), ZONES.get(scenario) or random.choice(SERVED_ZONES)),
+            "coordination": coordination,
         }
-        return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body, token)
+        yield GeneratedOrder(f"{key_prefix}-{number}", scenario, body, token)
 
-    def _pick_scenario(self) -> OrderFailureScenario:
-        roll = self._random.random()
-        for scenario, share in self._shares.items():
-            roll -= share
-            if roll < 0:
-                return scenario
-        return OrderFailureScenario.NONE
 
-    def _generate_lines(self, scenario: OrderFailureScenario) -> list[dict[str, Any]]:
-        count = 1 if self._lines is OrderSize.ONE else self._random.randint(LINES_MIN, LINES_MAX)
-        items: dict[str, int] = {}
-        while len(items) < count:
-            item = format_sku(nurand(self._random, ITEM_A, self._item_c, 1, PRODUCT_COUNT))
-            items[item] = self._random.randint(1, QUANTITY_MAX)
-        # As in TPC-C §2.4.1.4, the invalid item is the last line of the order.
-        invalid_sku = {OrderFailureScenario.UNKNOWN_ITEM: UNKNOWN_SKU, OrderFailureScenario.SOLD_OUT: SOLD_OUT_SKU}.get(
-            scenario
-        )
-        if invalid_sku:
-            items.popitem()
-            items[invalid_sku] = 1
-        return [{"sku": item, "quantity": quantity} for item, quantity in items.items()]
+def _pick_scenario(random: Random, shares: Mapping[OrderFailureScenario, float]) -> OrderFailureScenario:
+    roll = random.random()
+    for scenario, share in shares.items():
+        roll -= share
+        if roll < 0:
+            return scenario
+    return OrderFailureScenario.NONE
 
-    def _generate_address(self, zone: str | None) -> dict[str, str]:
-        number = self._random.randint(1, 200)
-        return build_address(number, zone or self._random.choice(SERVED_ZONES))
+
+def _generate_lines(
+    random: Random, item_c: int, size: OrderSize, scenario: OrderFailureScenario
+) -> list[dict[str, Any]]:
+    line_count = 1 if size is OrderSize.ONE else random.randint(LINES_MIN, LINES_MAX)
+    items: dict[str, int] = {}
+    while len(items) < line_count:
+        item = format_sku(nurand(random, ITEM_A, item_c, 1, PRODUCT_COUNT))
+        items[item] = random.randint(1, QUANTITY_MAX)
+    # As in TPC-C §2.4.1.4, the invalid item is the last line of the order.
+    if scenario in INVALID_SKUS:
+        items.popitem()
+        items[INVALID_SKUS[scenario]] = 1
+    return [{"sku": item, "quantity": quantity} for item, quantity in items.items()]

@@ -11,7 +11,7 @@ from dockyard_cli.cli import create_app
 from lab.commands import demo
 from lab.load.closed_loop import FinishedOrderResult, LoadResults, OrderTimeoutError
 from lab.load.crash_recovery_demo import EMPTY_AUDIT_REPORT, DemoResult
-from lab.load.order_generator import OrderGenerator, OrderSize
+from lab.load.order_generator import generate_orders
 from lab.shop_audit import AuditReport
 from shop.audit.transaction_index import GuaranteeViolation
 
@@ -21,9 +21,9 @@ STOCK_LOST = GuaranteeViolation("G5", "stock-lost", ("lamp",), "7 on hand")
 
 
 def make_demo_result(coordination: str, *violations: GuaranteeViolation) -> DemoResult:
-    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", coordination, tokens=["token"])
+    orders = generate_orders("run", ["token"], coordination)
     results = LoadResults(
-        finished=[FinishedOrderResult(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
+        finished=[FinishedOrderResult(next(orders), "ord_0", "confirmed", "", 0.1, 1)],
         failed=[OrderTimeoutError("ord_1", 15)] if violations else [],
     )
     return DemoResult(coordination, results, ["payment"], 0, None, AuditReport(True, RECORD_COUNTS, violations), 1.0)

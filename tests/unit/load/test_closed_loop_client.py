@@ -18,7 +18,7 @@ from lab.load.closed_loop import (
     run_closed_loop,
 )
 from lab.load.http_client import HttpConnection
-from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, OrderGenerator, OrderSize
+from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, generate_orders
 from shop.coordination_modes import CoordinationMode
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -54,7 +54,7 @@ async def stub_order_service(handler: Callable[[bytes], StubHttpResponse]) -> As
 
 
 def generate_order(coordination: str) -> GeneratedOrder:
-    return OrderGenerator(1, {}, OrderSize.ONE, "run", coordination, tokens=["token"]).next()
+    return next(generate_orders("run", ["token"], coordination))
 
 
 async def place_order(port: int, order: GeneratedOrder, clock: ManualClock) -> str:

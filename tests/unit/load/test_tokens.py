@@ -16,7 +16,7 @@ from lab.drill.failover_load_client import FailoverLoadClient
 from lab.load.closed_loop import LoadResults, open_http_clients, run_closed_loop
 from lab.load.load_subprocess import run_in_subprocess
 from lab.load.open_loop import OpenLoopLoadGenerator
-from lab.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
+from lab.load.order_generator import GeneratedOrder, generate_orders
 from lab.load.tokens import sign_tokens
 from tests.tokens import ISSUER
 from tests.unit.load.test_closed_loop_client import HOST, StubHttpResponse, stub_order_service
@@ -57,7 +57,7 @@ async def test_first_refused_token_ends_the_run(
         requests.append(request)
         return status, {"detail": "wrong key"}
 
-    orders = iter(OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=[TOKEN]))
+    orders = generate_orders("run", [TOKEN])
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), stub_order_service(refuse) as port:
         with pytest.raises(ExceptionGroup) as raised:
             await generate_load((HOST, port), orders)
@@ -80,7 +80,7 @@ async def test_refusal_in_the_load_subprocess_ends_the_run() -> None:
 def test_each_customer_has_its_own_token_without_scopes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKYARD_TOKEN", TOKEN)
     tokens = sign_tokens(RemoteDeployment({}, development_key=ISSUER.private_key))
-    orders = [*islice(OrderGenerator(1, {}, OrderSize.ONE, "run", tokens=tokens.customers), 100)]
+    orders = [*islice(generate_orders("run", tokens.customers), 100)]
     key = ECKey.import_key(ISSUER.public_key)
     claims = [jwt.decode(token, key).claims for token in {order.token for order in orders}]
     assert len({item["sub"] for item in claims}) == len(claims) > 50
