@@ -7,7 +7,7 @@ of the platform's results to the baseline of the same benchmark can be compared 
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -24,6 +24,7 @@ PRODUCT_COUNT = 1000
 # As in the benchmark, shipping rejects one order in ten, which is then compensated.
 ORDERS_PER_REJECTION = 10
 CONNECTIONS_MAX = 16
+WARM_UP_SECONDS_MAX = 1.0
 SCHEMA = "dockyard_baseline"
 
 DDL_BY_SERVICE = {
@@ -71,23 +72,41 @@ async def measure_baseline(
             await stack.enter_async_context(temporary_schema(database_urls[name], SCHEMA, ddl))
             pools[name] = await open_pool(database_urls[name], SCHEMA)
             stack.push_async_callback(pools[name].close)
-        place_order, order_ids = partial(_place_order, pools), count()
-        await run_load(place_order, order_ids, concurrency, clock, min(seconds, 1.0))
-        server_cpu, client_cpu, started_at = (
-            read_tree_cpu_seconds([postgres_pid])[postgres_pid],
-            time.process_time(),
-            clock.monotonic(),
-        )
-        latencies = await run_load(place_order, order_ids, concurrency, clock, seconds)
-        cpu = read_tree_cpu_seconds([postgres_pid])[postgres_pid] - server_cpu + time.process_time() - client_cpu
-        return summarise_latencies(latencies, clock.monotonic() - started_at, cpu)
+        return await measure_load(partial(_place_order, pools), count(), concurrency, seconds, [postgres_pid], clock)
 
 
-def summarise_latencies(latencies: Sequence[float], seconds: float, cpu_seconds: float) -> BaselineResult:
-    """Compute a benchmark's throughput, median latency and CPU per order from measurements in seconds."""
-    orders = len(latencies)
+async def measure_load(
+    place_order: Callable[[int], Awaitable[None]],
+    order_ids: Iterator[int],
+    concurrency: int,
+    seconds: float,
+    pids: Collection[int],
+    clock: Clock,
+) -> BaselineResult:
+    """Warm up, then place orders from `concurrency` clients for `seconds`.
+
+    CPU time covers this process, and the processes in `pids` with their descendants.
+    """
+
+    async def run_client(deadline: float, latencies: list[float]) -> None:
+        while (started_at := clock.monotonic()) < deadline:
+            await place_order(next(order_ids))
+            latencies.append(clock.monotonic() - started_at)
+
+    async def run_clients(duration_seconds: float) -> list[float]:
+        deadline, latencies = clock.monotonic() + duration_seconds, list[float]()
+        await asyncio.gather(*(run_client(deadline, latencies) for _ in range(concurrency)))
+        return latencies
+
+    def read_cpu_seconds() -> float:
+        return sum(read_tree_cpu_seconds(pids).values()) + time.process_time()
+
+    await run_clients(min(seconds, WARM_UP_SECONDS_MAX))
+    cpu_before, started_at = read_cpu_seconds(), clock.monotonic()
+    latencies = await run_clients(seconds)
+    elapsed, cpu_seconds, orders = clock.monotonic() - started_at, read_cpu_seconds() - cpu_before, len(latencies)
     return BaselineResult(
-        round(orders / seconds, 1), round(median(latencies) * 1000, 2), round(cpu_seconds * 1000 / orders, 3)
+        round(orders / elapsed, 1), round(median(latencies) * 1000, 2), round(cpu_seconds * 1000 / orders, 3)
     )
 
 
@@ -118,25 +137,6 @@ async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":
         reset=skip_reset,
         server_settings={"search_path": schema, "application_name": f"dockyard-baseline-{os.getpid()}"},
     )
-
-
-async def run_load(
-    place_order: Callable[[int], Awaitable[None]],
-    order_ids: Iterator[int],
-    concurrency: int,
-    clock: Clock,
-    seconds: float,
-) -> list[float]:
-    """Place orders from `concurrency` clients for `seconds`, and return each latency in seconds."""
-    deadline, latencies = clock.monotonic() + seconds, list[float]()
-
-    async def run_client() -> None:
-        while (started_at := clock.monotonic()) < deadline:
-            await place_order(next(order_ids))
-            latencies.append(clock.monotonic() - started_at)
-
-    await asyncio.gather(*(run_client() for _ in range(concurrency)))
-    return latencies
 
 
 async def _place_order(pools: PoolsByService, order_id: int) -> None:

@@ -1,7 +1,6 @@
 """A closed-loop HTTP load generator that checks each response, and the effects in the databases afterwards."""
 
 import json
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
@@ -11,10 +10,8 @@ from dockyard_cli.system import HOST
 from lab.benchmarks.peers.checkout_steps import CONFIRMED, DDL_BY_DATABASE, REJECTED, is_rejected
 from lab.database import open_connection
 from lab.load.http_client import HttpConnection, encode_post
-from lab.load.machine import read_tree_cpu_seconds
-from lab.load.sql_baseline import BaselineResult, run_load, summarise_latencies
+from lab.load.sql_baseline import BaselineResult, measure_load
 
-WARM_UP_SECONDS_MAX = 1.0
 RESPONSE_TIMEOUT_SECONDS = 60.0
 
 
@@ -40,7 +37,6 @@ class LoadGenerator:
     def __init__(self, database_urls: Mapping[str, str], postgres_pid: int) -> None:
         self._database_urls = database_urls
         self._postgres_pid = postgres_pid
-        self._clock = SystemClock()
         self._numbers = count(1)
         self._finished: set[int] = set()
 
@@ -58,13 +54,8 @@ class LoadGenerator:
             self._finished.add(number)
             idle.append(connection)
 
-        def cpu_seconds() -> float:
-            return sum(read_tree_cpu_seconds([self._postgres_pid, *engine.pids]).values()) + time.process_time()
-
-        await run_load(place_order, self._numbers, clients, self._clock, min(seconds, WARM_UP_SECONDS_MAX))
-        cpu_before, started_at = cpu_seconds(), self._clock.monotonic()
-        latencies = await run_load(place_order, self._numbers, clients, self._clock, seconds)
-        result = summarise_latencies(latencies, self._clock.monotonic() - started_at, cpu_seconds() - cpu_before)
+        pids = [self._postgres_pid, *engine.pids]
+        result = await measure_load(place_order, self._numbers, clients, seconds, pids, SystemClock())
         for connection in idle:
             connection.close()
         return result
