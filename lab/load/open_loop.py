@@ -7,6 +7,7 @@ is slow ("coordinated omission", Tene 2013). Here, latency is measured from each
 import asyncio
 import math
 import resource
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -95,13 +96,12 @@ class OpenLoopLoadGenerator:
         *,
         traced: bool = False,
     ) -> None:
-        self._address = address
         self._orders = orders
         self._clock = clock
         self._profile = profile or ClientRetryProfile()
         self._traced = traced
-        self._idle_connections: list[HttpConnection] = []
-        self._connection_count = 0
+        # A connection opens on first use, and the most recently used one is taken first.
+        self._idle_connections = [HttpConnection(*address) for _ in range(CONNECTIONS_MAX)]
 
     async def run(self, orders_per_s: float, seconds: float) -> Sequence[RequestSample]:
         """Start simulated customers that place orders at a constant rate for `seconds`, and wait for all of them.
@@ -128,9 +128,9 @@ class OpenLoopLoadGenerator:
         samples.append(RequestSample(offset_seconds, self._clock.monotonic() - started_at - offset_seconds, outcome))
 
     async def _place_order(self, order: GeneratedOrder) -> RequestOutcome:
-        if not self._idle_connections and self._connection_count == CONNECTIONS_MAX:
+        if not self._idle_connections:
             return RequestOutcome.FAILED
-        connection = self._idle_connections.pop() if self._idle_connections else self._connect()
+        connection = self._idle_connections.pop()
         timeout_seconds = self._profile.timeout_seconds
         request = encode_order(connection.host, order, timeout_seconds, traced=self._traced)
         try:
@@ -146,10 +146,6 @@ class OpenLoopLoadGenerator:
         is_pending = msgspec.json.decode(response.body, type=OrderResponseBody).status == "pending"
         return RequestOutcome.PENDING if is_pending else RequestOutcome.FINISHED
 
-    def _connect(self) -> HttpConnection:
-        self._connection_count += 1
-        return HttpConnection(*self._address)
-
     def close(self) -> None:
         for connection in self._idle_connections:
             connection.close()
@@ -164,7 +160,7 @@ def count_outcomes(samples: Sequence[RequestSample]) -> dict[str, int]:
 
 def count_served_by_second(samples: Sequence[RequestSample]) -> tuple[int, ...]:
     """Count the simulated customers whose order finished in time, for each second of arrival in a load test."""
-    served = [0] * _duration_seconds(samples)
+    served = [0] * (int(max((sample.offset_seconds for sample in samples), default=0.0)) + 1)
     for sample in samples:
         served[int(sample.offset_seconds)] += sample.is_served
     return tuple(served)
@@ -180,21 +176,12 @@ def find_recovery_second(samples: Sequence[RequestSample]) -> int | None:
 
     From that second on, at least 95% of the orders that arrive in each second finish in time.
     """
-    arrivals = [0] * _duration_seconds(samples)
-    for sample in samples:
-        arrivals[int(sample.offset_seconds)] += 1
-    healthy = [
-        served >= RECOVERED_SHARE_MIN * arrived
-        for served, arrived in zip(count_served_by_second(samples), arrivals, strict=True)
-    ]
-    first = next((len(healthy) - index for index, is_healthy in enumerate(reversed(healthy)) if not is_healthy), 0)
-    return first if first < len(healthy) else None
+    arrivals, served = Counter(int(sample.offset_seconds) for sample in samples), count_served_by_second(samples)
+    unhealthy = [second for second, count in arrivals.items() if served[second] < RECOVERED_SHARE_MIN * count]
+    first = max(unhealthy, default=-1) + 1
+    return first if first < len(served) else None
 
 
 def p99_ms(samples: Sequence[RequestSample], *outcomes: RequestOutcome) -> float:
     """Return the 99th percentile latency, in milliseconds, of the load test requests that ended in `outcomes`."""
     return round(1000 * quantile([sample.latency_seconds for sample in samples if sample.outcome in outcomes], 0.99), 1)
-
-
-def _duration_seconds(samples: Sequence[RequestSample]) -> int:
-    return int(max((sample.offset_seconds for sample in samples), default=0.0)) + 1
