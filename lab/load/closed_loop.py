@@ -5,7 +5,7 @@ import itertools
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -14,7 +14,7 @@ import msgspec
 from dockyard.clock import Clock, IdGenerator
 from dockyard.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
 from lab.load.http_client import ACCESS_ERRORS, HttpConnection, HttpResponse, encode_post
-from lab.load.order_generator import GeneratedOrder, build_unknown_product_order
+from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, OrderFailureScenario, build_probe_body
 from shop.coordination_modes import CoordinationMode
 
 # If the order is still pending after this wait, the client repeats the request with the same idempotency key.
@@ -180,10 +180,11 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, to
     """
     if coordination != CoordinationMode.NAIVE:
         return
-    probe = build_unknown_product_order(IdGenerator(clock).new("probe"), coordination, token)
-    connection = HttpConnection(host, port)
+    body = build_probe_body(UNKNOWN_SKU) | {"coordination": coordination}
+    probe = GeneratedOrder(IdGenerator(clock).new("probe"), OrderFailureScenario.UNKNOWN_ITEM, body, token)
     try:
-        await place_over_http(connection, probe, clock)
+        with closing(HttpConnection(host, port)) as connection:
+            await place_over_http(connection, probe, clock)
     except DockyardError as error:
         if error.code != NAIVE_NOT_ALLOWED:
             raise
@@ -192,8 +193,6 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, to
             "allow them with `dockyard up --set order.allow_naive=true`, or stop it and start a new one with --home",
             code=NAIVE_NOT_ALLOWED,
         ) from error
-    finally:
-        connection.close()
 
 
 def get_wait_seconds(order: GeneratedOrder) -> int:

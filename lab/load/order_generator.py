@@ -118,15 +118,13 @@ def _build_product(sku: str, price_minor: int, on_hand: int) -> dict[str, Any]:
     }
 
 
-def build_unknown_product_order(key: str, coordination: str, token: str) -> GeneratedOrder:
-    """Build an order for a product that does not exist, which every coordination mode rejects immediately."""
-    body = {
-        "lines": [{"sku": UNKNOWN_SKU, "quantity": 1}],
+def build_probe_body(sku: str) -> dict[str, Any]:
+    """Build the body of an order for one unit of a product, with a valid card and address."""
+    return {
+        "lines": [{"sku": sku, "quantity": 1}],
         "card_token": "tok_ok",
         "ship_to": build_address(1, SERVED_ZONES[0]),
-        "coordination": coordination,
     }
-    return GeneratedOrder(key, OrderFailureScenario.UNKNOWN_ITEM, body, token)
 
 
 def build_address(number: int, zone: str) -> dict[str, str]:

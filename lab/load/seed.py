@@ -11,7 +11,7 @@ from dockyard.clock import Clock
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from lab.load.closed_loop import RETRY_DELAY_SECONDS, RETRYABLE_STATUSES, SUCCESS_STATUSES
 from lab.load.http_client import HttpConnection, HttpResponse, encode_post
-from lab.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_address, build_catalogue
+from lab.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_catalogue, build_probe_body
 
 # Enough that no product sells out and no carrier fills up during any experiment.
 INITIAL_STOCK, PARCELS_PER_DAY = 10**9, 10**6
@@ -23,11 +23,7 @@ REQUEST_TIMEOUT_SECONDS = 30.0
 STARTUP_TIMEOUT_SECONDS = 120.0
 # The order service rejects this order as `unknown-product` until its catalogue has the last product. That product is
 # sold out, so the order never deducts stock.
-PROBE_ORDER = {
-    "lines": [{"sku": SOLD_OUT_SKU, "quantity": 1}],
-    "card_token": "tok_ok",
-    "ship_to": build_address(1, SERVED_ZONES[0]),
-}
+PROBE_ORDER = build_probe_body(SOLD_OUT_SKU)
 
 ServiceAddresses = Mapping[str, tuple[str, int]]
 """The host and HTTP port of each service, keyed by service name."""
