@@ -75,7 +75,7 @@ class Runner(Generic[P_co]):
     async def seed(self) -> None:
         """Create the load test's products and carriers."""
         self.on_progress("loading 1,000 products and two carriers")
-        await seed_platform(self.addresses, self.clock, token=self.tokens.staff, key_prefix=self.new_key_prefix())
+        await seed_platform(self.platform.urls, self.tokens.staff)
 
     def generate_orders(
         self,

@@ -9,18 +9,13 @@ from itertools import islice
 import msgspec
 
 from dockyard.grpc.client import create_channel
+from dockyard.telemetry.tracing import UNTRACED_TRACEPARENT
 from dockyard_cli import PlatformEndpoints, RetryingHttpClient, open_client
 from dockyard_cli.credentials import load_client_certificates
 from lab import three_d_secure
-from lab.load.closed_loop import (
-    LoadResults,
-    open_http_clients,
-    run_closed_loop,
-)
+from lab.load.closed_loop import LoadResults, open_http_clients, run_closed_loop
 from lab.load.grpc_client import place_over_grpc
-from lab.load.http_client import encode_get
 from lab.load.order_generator import ORDER_TIMEOUT_SECONDS, SCENARIO_SHARES, OrderFailureScenario, OrderSize
-from lab.load.seed import send_with_retries
 from lab.runner import Runner
 from lab.shop_audit import AuditReport
 from shop.audit.transaction_index import GuaranteeViolation
@@ -185,7 +180,7 @@ async def _fetch_timeline(runner: Runner[PlatformEndpoints], results: LoadResult
     chosen = next(iter(compensated or results.finished), None)
     if chosen is None:
         return None
-    address = runner.addresses["order"]
-    request = encode_get(address[0], f"/v1/orders/{chosen.order_id}/timeline", token=chosen.order.token)
-    response = await send_with_retries(address, request, runner.clock)
-    return msgspec.json.decode(response.body, type=OrderTimelineResponse)
+    headers = {"authorization": f"Bearer {chosen.order.token}", "traceparent": UNTRACED_TRACEPARENT}
+    async with open_client(runner.platform.urls, SETTLE_TIMEOUT_SECONDS, headers=headers) as services:
+        timeline = await services.get("order", f"/v1/orders/{chosen.order_id}/timeline")
+    return msgspec.convert(timeline, OrderTimelineResponse)

@@ -10,7 +10,7 @@ from typing import cast
 import httptools
 import msgspec
 
-from dockyard.errors import InDoubtError, PermissionDeniedError, UnauthenticatedError, UnavailableError
+from dockyard.errors import DockyardError, InDoubtError, PermissionDeniedError, UnauthenticatedError, UnavailableError
 from dockyard.telemetry.tracing import UNTRACED_TRACEPARENT
 
 # Without a limit, the kernel keeps trying for two minutes to reach an address that has gone, such as a deleted pod's.
@@ -113,12 +113,8 @@ class HttpConnection:
             raise
         finally:
             timer.cancel()
-        if error_class := ACCESS_ERROR_BY_STATUS.get(response.status):
-            raise error_class(
-                f"{self.host}:{self._port} refused the load test's token with HTTP {response.status}"
-                f" ({response.body[:300].decode(errors='replace')}):"
-                " check that the service trusts the development key of this --home or --target"
-            )
+        if response.status in ACCESS_ERROR_BY_STATUS:
+            raise build_access_error(f"{self.host}:{self._port}", response.status, response.body)
         return response
 
     async def _connect(self) -> _HttpClientProtocol:
@@ -139,6 +135,14 @@ class HttpConnection:
         self._protocol = None
 
 
+def build_access_error(address: str, status: int, body: bytes) -> DockyardError:
+    """Return the error that ends a load test after a response with a status in `ACCESS_ERROR_BY_STATUS`."""
+    return ACCESS_ERROR_BY_STATUS[status](
+        f"{address} refused the load test's token with HTTP {status} ({body[:300].decode(errors='replace')}):"
+        " check that the service trusts the development key of this --home or --target"
+    )
+
+
 def encode_post(
     host: str, path: str, body: bytes, *, key: str, token: str = "", wait_seconds: int = 0, traced: bool = False
 ) -> bytes:
@@ -147,18 +151,10 @@ def encode_post(
     Unless `traced`, the request carries an unsampled trace context, so that a benchmark does not measure tracing.
     """
     trace = "" if traced else UNSAMPLED_TRACE_HEADER
+    authorization = f"Authorization: Bearer {token}\r\n" if token else ""
     prefer = f"Prefer: wait={wait_seconds}\r\n" if wait_seconds else ""
     headers = (
         f"POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nIdempotency-Key: {key}\r\n"
-        f"{_format_authorization(token)}{prefer}{trace}Content-Length: {len(body)}\r\n\r\n"
+        f"{authorization}{prefer}{trace}Content-Length: {len(body)}\r\n\r\n"
     )
     return headers.encode("ascii") + body
-
-
-def encode_get(host: str, path: str, *, token: str) -> bytes:
-    headers = f"Host: {host}\r\n{_format_authorization(token)}{UNSAMPLED_TRACE_HEADER}"
-    return f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode("ascii")
-
-
-def _format_authorization(token: str) -> str:
-    return f"Authorization: Bearer {token}\r\n" if token else ""
