@@ -4,6 +4,7 @@ Every counter is exact when it is read. PostgreSQL's commit statistics can lag b
 counted by the transaction ids that the server has assigned.
 """
 
+import operator
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,6 +14,7 @@ from typing import Any, Self
 from dockyard.db.postgres import connect
 from dockyard.network.redis_client import open_redis
 from dockyard.telemetry import names
+from lab.load.arithmetic import combine
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.runner import LocalRunner
 
@@ -42,22 +44,10 @@ class PlatformResourceUsage:
     loopback_bytes: int = 0
 
     def __add__(self, other: "PlatformResourceUsage") -> "PlatformResourceUsage":
-        return self._combine(other, 1)
+        return combine(operator.add, self, other)
 
     def __sub__(self, earlier: "PlatformResourceUsage") -> "PlatformResourceUsage":
-        return self._combine(earlier, -1)
-
-    def _combine(self, other: "PlatformResourceUsage", sign: int) -> "PlatformResourceUsage":
-        processes = dict.fromkeys([*self.cpu_seconds, *other.cpu_seconds])
-        return PlatformResourceUsage(
-            {name: self.cpu_seconds.get(name, 0.0) + sign * other.cpu_seconds.get(name, 0.0) for name in processes},
-            self.transactions + sign * other.transactions,
-            self.wal_bytes + sign * other.wal_bytes,
-            self.messages + sign * other.messages,
-            self.redis_bytes + sign * other.redis_bytes,
-            self.grpc_calls + sign * other.grpc_calls,
-            self.loopback_bytes + sign * other.loopback_bytes,
-        )
+        return combine(operator.sub, self, earlier)
 
 
 class ResourceMeter:

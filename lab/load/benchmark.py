@@ -1,11 +1,12 @@
 """Benchmark measurements of a platform under load: throughput, latency, CPU by process and database usage."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields
 from typing import Any
 
 from dockyard_cli import PlatformEndpoints
 from dockyard_cli.local.platform import LocalPlatform
+from lab.load.arithmetic import combine
 from lab.load.closed_loop import LoadResults
 from lab.load.database_usage import CommitAndStatementCounts, count_commits_before_response, fetch_database_usage
 from lab.load.machine import describe_machine
@@ -41,7 +42,7 @@ class BenchmarkMetrics:
     @property
     def total_database_usage(self) -> CommitAndStatementCounts:
         """The commits and statements per order, summed over all services."""
-        return sum(self.databases_per_order.values(), CommitAndStatementCounts())
+        return sum_usage(self.databases_per_order.values())
 
     def to_dict(self) -> dict[str, Any]:
         """Return the benchmark metrics as a shallow dictionary, for passing to the constructor of a subclass."""
@@ -69,7 +70,7 @@ class Benchmark:
         before, started_at = await self._fetch_database_usage(), self._clock.monotonic()
         await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
         rates = compute_usage_rates(await self._fetch_database_usage(), before, self._clock.monotonic() - started_at)
-        return sum(rates.values(), CommitAndStatementCounts())
+        return sum_usage(rates.values())
 
     async def run_load(self, concurrency: int, lines: OrderSize, seconds: float) -> LoadResults:
         """Keep `concurrency` orders in flight for `seconds`."""
@@ -128,9 +129,13 @@ class Benchmark:
 
 def compute_usage_rates(
     after: Mapping[str, CommitAndStatementCounts], before: Mapping[str, CommitAndStatementCounts], divisor: float
-) -> dict[str, CommitAndStatementCounts]:
+) -> Mapping[str, CommitAndStatementCounts]:
     """Return each process's database usage between two readings, divided by a number of orders or seconds."""
-    return {name: usage.rate_since(before[name], divisor) for name, usage in after.items()}
+    return combine(lambda later, earlier: round((later - earlier) / divisor, 2), after, before)
+
+
+def sum_usage(usages: Iterable[CommitAndStatementCounts]) -> CommitAndStatementCounts:
+    return combine(lambda *counts: round(sum(counts), 2), CommitAndStatementCounts(), *usages)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
