@@ -6,9 +6,14 @@ from typing import Any, TypeAlias
 
 import asyncpg
 
+from dockyard.clock import Clock
 from dockyard.db.postgres import connect
 
 Connection: TypeAlias = "asyncpg.Connection[Any]"
+
+# A database counts as quiet after this period without progress. The wait for that ends at the timeout.
+QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
+POLL_INTERVAL_SECONDS = 0.1
 
 
 @asynccontextmanager
@@ -19,3 +24,16 @@ async def open_connection(url: str, timeout_seconds: float | None = None) -> Asy
         yield connection
     finally:
         await connection.close()
+
+
+async def wait_until_quiet(connection: Connection, progress_sql: str, clock: Clock) -> None:
+    """Wait, up to a timeout, until the value of a query stops changing. No value means that work is in flight."""
+    quiet_since, previous = clock.monotonic(), None
+    deadline = quiet_since + QUIET_TIMEOUT_SECONDS
+    while clock.monotonic() < deadline:
+        current = await connection.fetchval(progress_sql)
+        if current is None or current != previous:
+            quiet_since, previous = clock.monotonic(), current
+        elif clock.monotonic() - quiet_since >= QUIET_PERIOD_SECONDS:
+            return
+        await clock.sleep(POLL_INTERVAL_SECONDS)

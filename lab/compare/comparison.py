@@ -9,7 +9,6 @@ from datetime import datetime
 from itertools import islice
 from pathlib import Path
 
-from dockyard.db.postgres import connect
 from lab.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms
 from lab.compare.order_history_queries import fetch_histories, fetch_owning_order_ids, fetch_statement_summary
 from lab.compare.plan import CONCURRENCY, ComparisonPlan, PlannedLoadSlice, get_order_timeout_seconds, plan_slices
@@ -23,6 +22,7 @@ from lab.compare.result import (
     RejectedOrderBillingSummary,
     ResourceUsagePerOrder,
 )
+from lab.database import open_connection, wait_until_quiet
 from lab.load.closed_loop import LoadResults, quantile
 from lab.load.machine import describe_machine
 from lab.load.order_generator import (
@@ -36,18 +36,16 @@ from lab.runner import LocalRunner
 from shop.audit.transaction_index import GuaranteeViolation
 
 IDLE_MEASUREMENT_SECONDS = 3.0
-# The platform counts as quiet after this period without progress. The wait for that ends at the timeout.
-QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
-POLL_INTERVAL_SECONDS = 0.1
 # A lower bound that prevents a division by zero if no order of a slice finishes.
 SLICE_SECONDS_MIN = 0.001
 UNATTRIBUTED = ""
 
-IN_FLIGHT_SAGAS_SQL = "SELECT count(*) FROM dockyard.sagas WHERE status IN ('running', 'compensating')"
-IN_FLIGHT_CHOREOGRAPHIES_SQL = (
-    "SELECT count(*) FROM dockyard.tracked_choreographies WHERE status IN ('running', 'aborted')"
-)
-LAST_EVENT_SQL = "SELECT pg_sequence_last_value('dockyard.events_sequence_seq')"
+# The position of the last order event. There is no row while a checkout is in flight.
+PROGRESS_SQL = """
+    SELECT coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0)
+     WHERE NOT EXISTS (SELECT FROM dockyard.sagas WHERE status IN ('running', 'compensating'))
+       AND NOT EXISTS (SELECT FROM dockyard.tracked_choreographies WHERE status IN ('running', 'aborted'))
+"""
 
 
 @dataclass(slots=True)
@@ -193,21 +191,8 @@ class Comparison:
 
         The background work that follows a batch of orders then counts towards the batch's cost.
         """
-        connection = await connect(self._platform.database_urls["order"])
-        try:
-            quiet_since, previous = self._clock.monotonic(), None
-            deadline = quiet_since + QUIET_TIMEOUT_SECONDS
-            while self._clock.monotonic() < deadline:
-                in_flight = await connection.fetchval(IN_FLIGHT_SAGAS_SQL)
-                in_flight += await connection.fetchval(IN_FLIGHT_CHOREOGRAPHIES_SQL)
-                current = (await connection.fetchval(LAST_EVENT_SQL), in_flight)
-                if in_flight or current != previous:
-                    quiet_since, previous = self._clock.monotonic(), current
-                elif self._clock.monotonic() - quiet_since >= QUIET_PERIOD_SECONDS:
-                    return
-                await self._clock.sleep(POLL_INTERVAL_SECONDS)
-        finally:
-            await connection.close()
+        async with open_connection(self._platform.database_urls["order"]) as connection:
+            await wait_until_quiet(connection, PROGRESS_SQL, self._clock)
 
     # Results
 

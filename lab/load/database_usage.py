@@ -1,15 +1,14 @@
 """Measurement of database commits and SQL statements per order, from the services' metrics and PostgreSQL."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
 from statistics import median
 
-import asyncpg
-
 from dockyard.clock import Clock
-from dockyard.db.postgres import connect
 from dockyard.telemetry import names
+from lab.database import open_connection, wait_until_quiet
 from lab.load.closed_loop import place_over_http
 from lab.load.http_client import HttpConnection
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
@@ -17,9 +16,6 @@ from lab.load.order_generator import GeneratedOrder
 
 # The number of orders over which the median is taken.
 SAMPLE_ORDERS = 7
-# The server counts as quiet after this period without a commit. The wait for that ends at the timeout.
-QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
-POLL_INTERVAL_SECONDS = 0.05
 
 # The number of completed write transactions in all databases of the server.
 COMMIT_COUNT_SQL = """
@@ -61,25 +57,12 @@ async def count_commits_before_response(
 
     Each sample order is placed when the server is quiet. Background commits that happen before the response count too.
     """
-    connection, database = HttpConnection(host, port), await connect(database_url)
-    try:
-        counts = []
-        for order in islice(orders, SAMPLE_ORDERS):
-            before = await _wait_until_quiet(database, clock)
-            await place_over_http(connection, order, clock)
-            counts.append(await database.fetchval(COMMIT_COUNT_SQL) - before)
-        return float(median(counts))
-    finally:
-        connection.close()
-        await database.close()
-
-
-async def _wait_until_quiet(database: "asyncpg.Connection[asyncpg.Record]", clock: Clock) -> int:
-    """Wait, up to a timeout, until the database server stops committing, and return its total commit count."""
-    commits, quiet_since = int(await database.fetchval(COMMIT_COUNT_SQL)), clock.monotonic()
-    deadline = quiet_since + QUIET_TIMEOUT_SECONDS
-    while (now := clock.monotonic()) < min(quiet_since + QUIET_PERIOD_SECONDS, deadline):
-        await clock.sleep(POLL_INTERVAL_SECONDS)
-        if (current := int(await database.fetchval(COMMIT_COUNT_SQL))) != commits:
-            commits, quiet_since = current, now
-    return commits
+    counts = []
+    with closing(HttpConnection(host, port)) as connection:
+        async with open_connection(database_url) as database:
+            for order in islice(orders, SAMPLE_ORDERS):
+                await wait_until_quiet(database, COMMIT_COUNT_SQL, clock)
+                before = await database.fetchval(COMMIT_COUNT_SQL)
+                await place_over_http(connection, order, clock)
+                counts.append(await database.fetchval(COMMIT_COUNT_SQL) - before)
+    return float(median(counts))
