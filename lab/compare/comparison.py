@@ -3,16 +3,18 @@
 import asyncio
 import os
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
+from dockyard.network.redis_client import open_redis
 from lab.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms
 from lab.compare.order_history_queries import fetch_histories, fetch_owning_order_ids, fetch_statement_summary
-from lab.compare.plan import CONCURRENCY, ComparisonPlan, PlannedLoadSlice, get_order_timeout_seconds, plan_slices
-from lab.compare.resource_usage import PlatformResourceUsage, ResourceMeter
+from lab.compare.plan import CONCURRENCY, ComparisonPlan, get_order_timeout_seconds, plan_slices
+from lab.compare.resource_usage import PlatformResourceUsage, read_usage
 from lab.compare.result import (
     SCHEMA,
     ComparisonResult,
@@ -38,7 +40,10 @@ from shop.audit.transaction_index import GuaranteeViolation
 IDLE_MEASUREMENT_SECONDS = 3.0
 # A lower bound that prevents a division by zero if no order of a slice finishes.
 SLICE_SECONDS_MIN = 0.001
+STATEMENT_TIMEOUT_SECONDS = 10.0
 UNATTRIBUTED = ""
+
+ReadUsage = Callable[[], Awaitable[PlatformResourceUsage]]
 
 # The position of the last order event. There is no row while a checkout is in flight.
 PROGRESS_SQL = """
@@ -71,7 +76,6 @@ class Comparison:
         self._clock = runner.clock
         self._on_progress = runner.on_progress
         self._measurements = {coordination: RawModeMeasurements() for coordination in plan.modes}
-        self._meter = ResourceMeter(runner)
 
     async def run(self) -> ComparisonResult:
         """Measure every coordination mode with and without crashes, audit the databases, and return the results.
@@ -81,16 +85,21 @@ class Comparison:
         """
         started_at = self._clock.monotonic()
         load_average = os.getloadavg()[0]
-        async with self._meter as meter:
+        url = self._platform.database_urls["order"]
+        async with (
+            open_connection(url, STATEMENT_TIMEOUT_SECONDS) as database,
+            open_redis(self._platform.redis_url) as redis,
+        ):
             machine = describe_machine() | {
-                "postgres": await meter.fetch_postgres_version(),
-                "redis": await meter.fetch_redis_version(),
+                "postgres": await database.fetchval("SHOW server_version"),
+                "redis": str((await redis.info("server"))["redis_version"]),
                 "data_filesystem": get_filesystem_type(self._platform.home.path),
                 "load_average_at_start": round(load_average, 2),
             }
             await self._wait_until_quiet()
-            idle = await self._measure_idle()
-            measured_from = await self._measure_slices()
+            read = partial(read_usage, self._runner, database, redis)
+            idle = await self._measure_idle(read)
+            measured_from = await self._measure_slices(read)
         faults_from = await self._run_fault_phase()
         modes, unattributed = await self._build_results(measured_from, faults_from)
         return ComparisonResult(
@@ -109,12 +118,12 @@ class Comparison:
 
     # Measurement
 
-    async def _measure_idle(self) -> Mapping[str, float]:
+    async def _measure_idle(self, read: ReadUsage) -> Mapping[str, float]:
         """Measure the platform's resource usage per second without load. The per-order costs include this usage."""
         self._on_progress(f"measuring the idle platform for {IDLE_MEASUREMENT_SECONDS:.0f} s")
-        before, started_at = await self._meter.read(), self._clock.monotonic()
+        before, started_at = await read(), self._clock.monotonic()
         await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
-        cost = compute_cost(await self._meter.read() - before, self._clock.monotonic() - started_at)
+        cost = compute_cost(await read() - before, self._clock.monotonic() - started_at)
         return {
             "cpu_ms": cost.cpu_ms,
             "writing_transactions": cost.writing_transactions,
@@ -123,7 +132,7 @@ class Comparison:
             "loopback_bytes": cost.loopback_bytes,
         }
 
-    async def _measure_slices(self) -> datetime:
+    async def _measure_slices(self, read: ReadUsage) -> datetime:
         """Warm up each coordination mode, then run and measure all planned batches of orders.
 
         Returns the time at which the warm-up ended and the measurement began.
@@ -138,23 +147,21 @@ class Comparison:
             await self._wait_until_quiet()
         measured_from = self._clock.now()
         slices = plan_slices(self._plan)
-        for number, next_slice in enumerate(slices, 1):
-            orders_per_s = await self._run_slice(
-                next_slice, list(islice(generators[next_slice.coordination], next_slice.orders))
-            )
+        for number, planned in enumerate(slices, 1):
+            orders = list(islice(generators[planned.coordination], planned.orders))
+            rate = await self._run_slice(planned.coordination, orders, read)
             self._on_progress(
-                f"[{number}/{len(slices)}] {next_slice.coordination}: {next_slice.orders} orders, "
-                f"{orders_per_s:.0f} orders/s"
+                f"[{number}/{len(slices)}] {planned.coordination}: {len(orders)} orders, {rate:.0f} orders/s"
             )
         return measured_from
 
-    async def _run_slice(self, planned: PlannedLoadSlice, orders: Sequence[GeneratedOrder]) -> float:
-        measurements, results = self._measurements[planned.coordination], LoadResults()
-        before, started_at = await self._meter.read(), self._clock.monotonic()
-        await self._place_orders(planned.coordination, orders, results)
+    async def _run_slice(self, coordination: str, orders: Sequence[GeneratedOrder], read: ReadUsage) -> float:
+        measurements, results = self._measurements[coordination], LoadResults()
+        before, started_at = await read(), self._clock.monotonic()
+        await self._place_orders(coordination, orders, results)
         seconds = max(results.last_finished_at - started_at, SLICE_SECONDS_MIN)
         await self._wait_until_quiet()
-        measurements.usage += await self._meter.read() - before
+        measurements.usage += await read() - before
         measurements.seconds += seconds
         measurements.orders_per_s.append(len(results.finished) / seconds)
         measurements.results.finished += results.finished

@@ -8,17 +8,15 @@ import operator
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import TracebackType
-from typing import Any, Self
 
-from dockyard.db.postgres import connect
-from dockyard.network.redis_client import open_redis
+from redis.asyncio import Redis
+
 from dockyard.telemetry import names
+from lab.database import Connection
 from lab.load.arithmetic import combine
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.runner import LocalRunner
 
-STATEMENT_TIMEOUT_SECONDS = 10.0
 NET_DEV_PATH = Path("/proc/net/dev")
 # Health checks and reflection calls are not part of an order's cost.
 IGNORED_GRPC_SERVICES = ("Health", "Reflection")
@@ -50,46 +48,21 @@ class PlatformResourceUsage:
         return combine(operator.sub, self, earlier)
 
 
-class ResourceMeter:
-    """A reader of a platform's resource counters that keeps its PostgreSQL and Redis connections open."""
-
-    def __init__(self, runner: LocalRunner) -> None:
-        self._runner = runner
-        self._redis = open_redis(runner.platform.redis_url)
-        self._database: Any = None
-
-    async def __aenter__(self) -> Self:
-        url = self._runner.platform.database_urls["order"]
-        self._database = await connect(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
-        return self
-
-    async def __aexit__(
-        self, exc_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        await self._redis.aclose()
-        await self._database.close()
-
-    async def fetch_postgres_version(self) -> str:
-        return str(await self._database.fetchval("SHOW server_version"))
-
-    async def fetch_redis_version(self) -> str:
-        return str((await self._redis.info("server"))["redis_version"])
-
-    async def read(self) -> PlatformResourceUsage:
-        """Return the current values of the platform's CPU, database, Redis and network counters."""
-        transactions, wal_bytes = await self._database.fetchrow(SERVER_COUNTERS_SQL)
-        commands = await self._redis.info("commandstats")
-        stats = await self._redis.info("stats")
-        calls = [count_grpc_calls(metrics) for metrics in (await scrape_metrics(self._runner.admin_urls)).values()]
-        return PlatformResourceUsage(
-            cpu_seconds=self._runner.read_cpu_seconds(),
-            transactions=transactions,
-            wal_bytes=wal_bytes,
-            messages=int(commands.get("cmdstat_xadd", {}).get("calls", 0)),
-            redis_bytes=int(stats["total_net_input_bytes"]) + int(stats["total_net_output_bytes"]),
-            grpc_calls=sum(calls),
-            loopback_bytes=read_loopback_bytes(),
-        )
+async def read_usage(runner: LocalRunner, database: Connection, redis: Redis) -> PlatformResourceUsage:
+    """Return the current values of a platform's CPU, database, Redis and network counters."""
+    ((transactions, wal_bytes),) = await database.fetch(SERVER_COUNTERS_SQL)
+    commands = await redis.info("commandstats")
+    stats = await redis.info("stats")
+    calls = [count_grpc_calls(metrics) for metrics in (await scrape_metrics(runner.admin_urls)).values()]
+    return PlatformResourceUsage(
+        cpu_seconds=runner.read_cpu_seconds(),
+        transactions=transactions,
+        wal_bytes=wal_bytes,
+        messages=int(commands.get("cmdstat_xadd", {}).get("calls", 0)),
+        redis_bytes=int(stats["total_net_input_bytes"]) + int(stats["total_net_output_bytes"]),
+        grpc_calls=sum(calls),
+        loopback_bytes=read_loopback_bytes(),
+    )
 
 
 def count_grpc_calls(metrics: str) -> int:
@@ -97,13 +70,11 @@ def count_grpc_calls(metrics: str) -> int:
 
     A batch of commands counts as one call.
     """
-    return int(
-        sum_counter(
-            metrics,
-            names.METRIC_GRPC_CALLS,
-            lambda labels: not any(name in labels.get("method", "") for name in IGNORED_GRPC_SERVICES),
-        )
-    )
+
+    def is_counted(labels: Mapping[str, str]) -> bool:
+        return not any(name in labels.get("method", "") for name in IGNORED_GRPC_SERVICES)
+
+    return int(sum_counter(metrics, names.METRIC_GRPC_CALLS, is_counted))
 
 
 def read_loopback_bytes() -> int:
