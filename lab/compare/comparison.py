@@ -9,6 +9,7 @@ from datetime import datetime
 from functools import partial
 from itertools import islice
 from pathlib import Path
+from typing import Any
 
 from dockyard.network.redis_client import open_redis
 from lab.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms
@@ -42,6 +43,8 @@ IDLE_MEASUREMENT_SECONDS = 3.0
 SLICE_SECONDS_MIN = 0.001
 STATEMENT_TIMEOUT_SECONDS = 10.0
 UNATTRIBUTED = ""
+# The phases of a comparison. Services are killed in the last one.
+WARM_UP, MEASUREMENT, FAULTS = "warm-up", "measurement", "faults"
 
 ReadUsage = Callable[[], Awaitable[PlatformResourceUsage]]
 
@@ -209,46 +212,27 @@ class Comparison:
         report, urls = await self._runner.audit(), self._platform.database_urls
         histories = await fetch_histories(urls)
         attributed = attribute_violations(report.violations, histories, await fetch_owning_order_ids(urls))
+
+        def get_phase(history: OrderHistory | None) -> str:
+            if history is None or measured_from <= history.placed_at < faults_from:
+                return MEASUREMENT
+            return WARM_UP if history.placed_at < measured_from else FAULTS
+
         modes = []
         for coordination, measurements in self._measurements.items():
             mode_orders = [history for history in histories.values() if history.coordination == coordination]
-            audit = ModeAuditSummary(
-                histories=[history for history in mode_orders if measured_from <= history.placed_at < faults_from],
-                violations=[
-                    item
-                    for item, history in attributed[coordination]
-                    if history is None or measured_from <= history.placed_at < faults_from
-                ],
-                fault_violations=[
-                    item
-                    for item, history in attributed[coordination]
-                    if history is not None and history.placed_at >= faults_from
-                ],
-                warm_up_violations=sum(
-                    history is not None and history.placed_at < measured_from for _, history in attributed[coordination]
-                ),
-            )
+            measured = [history for history in mode_orders if get_phase(history) == MEASUREMENT]
+            violations: dict[str, list[GuaranteeViolation]] = defaultdict(list)
+            for violation, history in attributed[coordination]:
+                violations[get_phase(history)].append(violation)
             rejected_ids = [
                 item.order_id
                 for item in measurements.results.finished
                 if item.order.scenario is OrderFailureScenario.UNSERVED_ZONE and item.status == "rejected"
             ]
             rejected = await fetch_statement_summary(urls, rejected_ids)
-            modes.append(build_mode_result(coordination, measurements, audit, rejected))
+            modes.append(build_mode_result(coordination, measurements, measured, violations, rejected))
         return tuple(modes), len(attributed[UNATTRIBUTED])
-
-
-@dataclass(frozen=True, slots=True)
-class ModeAuditSummary:
-    """The audit findings for one benchmarked coordination mode: its order histories and its violations.
-
-    Violations are split by phase: warm-up, measurement, and the phase in which services are killed.
-    """
-
-    histories: Sequence[OrderHistory]
-    violations: Sequence[GuaranteeViolation]
-    fault_violations: Sequence[GuaranteeViolation]
-    warm_up_violations: int
 
 
 def attribute_violations(
@@ -272,57 +256,46 @@ def attribute_violations(
 
 
 def build_mode_result(
-    coordination: str, measurements: RawModeMeasurements, audit: ModeAuditSummary, rejected: RejectedOrderBillingSummary
+    coordination: str,
+    measurements: RawModeMeasurements,
+    histories: Sequence[OrderHistory],
+    violations_by_phase: Mapping[str, Sequence[GuaranteeViolation]],
+    rejected: RejectedOrderBillingSummary,
 ) -> CoordinationModeResult:
-    """Compute the reported result of one coordination mode from its raw measurements and audit findings."""
-    results, windows_ms = measurements.results, [measure_inconsistency_ms(history) for history in audit.histories]
+    """Compute the reported result of one coordination mode. `histories` are those of its measured orders."""
+    results, windows_ms = measurements.results, [measure_inconsistency_ms(history) for history in histories]
     return CoordinationModeResult(
         coordination=coordination,
-        orders=results.count,
-        finished=len(results.finished),
-        unfinished=results.timed_out,
-        failed=len(results.failed) - results.timed_out,
-        outcomes=dict(results.count_outcomes().most_common()),
+        **_summarise_phase(results, violations_by_phase[MEASUREMENT]),
         orders_per_s=round(len(results.finished) / max(measurements.seconds, SLICE_SECONDS_MIN), 1),
         orders_per_s_by_slice=tuple(round(rate, 1) for rate in measurements.orders_per_s),
         latency_ms=compute_percentiles([result.latency_seconds * 1000 for result in results.finished]),
         cost_per_order=compute_cost(measurements.usage, max(len(results.finished), 1)),
-        stock_held_ms=compute_percentiles(
-            [ms for history in audit.histories if (ms := measure_stock_held_ms(history)) is not None]
-        ),
+        stock_held_ms=compute_percentiles([ms for ms in map(measure_stock_held_ms, histories) if ms is not None]),
         inconsistent_ms=compute_percentiles([ms for ms in windows_ms if ms is not None]),
         never_consistent=sum(ms is None for ms in windows_ms),
         rejected_by_shipping=rejected,
-        violations=len(audit.violations),
-        orders_violated=_count_orders(audit.violations),
-        rules=_count_by_rule(audit.violations),
-        warm_up_violations=audit.warm_up_violations,
-        faults=build_fault_result(measurements, audit.fault_violations),
+        warm_up_violations=len(violations_by_phase[WARM_UP]),
+        faults=FaultPhaseResult(
+            **_summarise_phase(measurements.fault_results, violations_by_phase[FAULTS]),
+            killed=tuple(measurements.killed),
+            seconds=round(measurements.fault_seconds, 1),
+        ),
     )
 
 
-def build_fault_result(measurements: RawModeMeasurements, violations: Sequence[GuaranteeViolation]) -> FaultPhaseResult:
-    results = measurements.fault_results
-    return FaultPhaseResult(
-        orders=results.count,
-        finished=len(results.finished),
-        unfinished=results.timed_out,
-        failed=len(results.failed) - results.timed_out,
-        killed=tuple(measurements.killed),
-        seconds=round(measurements.fault_seconds, 1),
-        outcomes=dict(results.count_outcomes().most_common()),
-        violations=len(violations),
-        orders_violated=_count_orders(violations),
-        rules=_count_by_rule(violations),
-    )
-
-
-def _count_orders(violations: Sequence[GuaranteeViolation]) -> int:
-    return len({violation.ids[0] for violation in violations})
-
-
-def _count_by_rule(violations: Sequence[GuaranteeViolation]) -> dict[str, int]:
-    return dict(Counter(f"{violation.guarantee} {violation.rule}" for violation in violations).most_common())
+def _summarise_phase(results: LoadResults, violations: Sequence[GuaranteeViolation]) -> dict[str, Any]:
+    """Return the fields that are reported both for the measured orders and for those of the fault phase."""
+    return {
+        "orders": results.count,
+        "finished": len(results.finished),
+        "unfinished": results.timed_out,
+        "failed": len(results.failed) - results.timed_out,
+        "outcomes": dict(results.count_outcomes().most_common()),
+        "violations": len(violations),
+        "orders_violated": len({violation.ids[0] for violation in violations}),
+        "rules": dict(Counter(f"{violation.guarantee} {violation.rule}" for violation in violations).most_common()),
+    }
 
 
 def compute_percentiles(values: Sequence[float]) -> Percentiles:
