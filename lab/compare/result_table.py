@@ -1,7 +1,6 @@
 """The terminal output of `dockyard compare`: a table with one column per coordination mode."""
 
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Mapping, Sequence
 
 from rich.box import SIMPLE_HEAD
 from rich.console import Group, RenderableType
@@ -13,44 +12,41 @@ from lab.compare.result import ComparisonResult, CoordinationModeResult, Percent
 from lab.load.order_generator import CURRENCY
 from shop.money import Money
 
-RowSpec = tuple[str, Callable[[CoordinationModeResult], str]]
 
-
-def _format_common_statement(mode: CoordinationModeResult) -> str:
-    """Return the most common sequence of ledger entries, such as "charge, refund", among rejected orders.
-
-    Only orders that the shipping service rejected are counted.
-    """
-    return next(iter(mode.rejected_by_shipping.statements), "–")
-
-
-COST_ROWS: Sequence[RowSpec] = (
-    ("orders finished", lambda mode: f"{mode.finished}/{mode.orders}"),
-    ("orders per second", lambda mode: f"{mode.orders_per_s:.0f}"),
-    ("  slowest to fastest slice", lambda mode: _format_range(mode.orders_per_s_by_slice)),
-    ("latency p50/p99, ms", lambda mode: _format_percentiles(mode.latency_ms)),
-    ("CPU per order, ms", lambda mode: f"{mode.cost_per_order.cpu_ms:.1f}"),
-    ("write transactions", lambda mode: f"{mode.cost_per_order.writing_transactions:.2f}"),
-    ("write-ahead log, KiB", lambda mode: f"{mode.cost_per_order.wal_bytes / 1024:.1f}"),
-    ("messages", lambda mode: f"{mode.cost_per_order.messages:.2f}"),
-    ("gRPC calls", lambda mode: f"{mode.cost_per_order.grpc_calls:.2f}"),
-    ("Redis traffic, KiB", lambda mode: f"{mode.cost_per_order.redis_bytes / 1024:.1f}"),
-    ("loopback traffic, KiB", lambda mode: f"{mode.cost_per_order.loopback_bytes / 1024:.1f}"),
-)
-CONSISTENCY_ROWS: Sequence[RowSpec] = (
-    ("stock held p50/p99, ms", lambda mode: _format_percentiles(mode.stock_held_ms)),
-    ("inconsistent p50/p99, ms", lambda mode: _format_percentiles(mode.inconsistent_ms)),
-    ("orders never consistent", lambda mode: str(mode.never_consistent)),
-    ("statement after rejection", _format_common_statement),
-    ("  not refunded", lambda mode: str(Money(mode.rejected_by_shipping.unrefunded_minor_units, CURRENCY))),
-    ("violations (orders)", lambda mode: f"{mode.violations} ({mode.orders_violated})"),
-)
-FAULT_ROWS: Sequence[RowSpec] = (
-    ("orders finished", lambda mode: f"{mode.faults.finished}/{mode.faults.orders}"),
-    ("orders timed out", lambda mode: str(mode.faults.unfinished)),
-    ("processes killed", lambda mode: str(len(mode.faults.killed))),
-    ("violations (orders)", lambda mode: f"{mode.faults.violations} ({mode.faults.orders_violated})"),
-)
+def _format_column(mode: CoordinationModeResult, processes: Iterable[str]) -> dict[str, dict[str, str]]:
+    """Format the cells of one coordination mode, by section and row label."""
+    cost, rejected, faults = mode.cost_per_order, mode.rejected_by_shipping, mode.faults
+    return {
+        "speed and cost per order": {
+            "orders finished": f"{mode.finished}/{mode.orders}",
+            "orders per second": f"{mode.orders_per_s:.0f}",
+            "  slowest to fastest slice": _format_range(mode.orders_per_s_by_slice),
+            "latency p50/p99, ms": _format_percentiles(mode.latency_ms),
+            "CPU per order, ms": f"{cost.cpu_ms:.1f}",
+            "write transactions": f"{cost.writing_transactions:.2f}",
+            "write-ahead log, KiB": f"{cost.wal_bytes / 1024:.1f}",
+            "messages": f"{cost.messages:.2f}",
+            "gRPC calls": f"{cost.grpc_calls:.2f}",
+            "Redis traffic, KiB": f"{cost.redis_bytes / 1024:.1f}",
+            "loopback traffic, KiB": f"{cost.loopback_bytes / 1024:.1f}",
+        },
+        "CPU by process, ms per order": {name: f"{cost.cpu_ms_by_process.get(name, 0.0):.2f}" for name in processes},
+        "consistency": {
+            "stock held p50/p99, ms": _format_percentiles(mode.stock_held_ms),
+            "inconsistent p50/p99, ms": _format_percentiles(mode.inconsistent_ms),
+            "orders never consistent": str(mode.never_consistent),
+            # The most common sequence of ledger entries, such as "charge, refund".
+            "statement after rejection": next(iter(rejected.statements), "–"),
+            "  not refunded": str(Money(rejected.unrefunded_minor_units, CURRENCY)),
+            "violations (orders)": f"{mode.violations} ({mode.orders_violated})",
+        },
+        "while services are killed": {
+            "orders finished": f"{faults.finished}/{faults.orders}",
+            "orders timed out": str(faults.unfinished),
+            "processes killed": str(len(faults.killed)),
+            "violations (orders)": f"{faults.violations} ({faults.orders_violated})",
+        },
+    }
 
 
 def render_comparison(comparison: ComparisonResult) -> RenderableType:
@@ -63,28 +59,15 @@ def render_comparison(comparison: ComparisonResult) -> RenderableType:
     table.add_column("", no_wrap=True)
     for mode in modes:
         table.add_column(mode.coordination, justify="right", overflow="fold")
-    sections = (
-        ("speed and cost per order", COST_ROWS),
-        ("CPU by process, ms per order", _build_cpu_rows(modes)),
-        ("consistency", CONSISTENCY_ROWS),
-        ("while services are killed", FAULT_ROWS),
-    )
-    for name, rows in sections:
+    # The processes are sorted by their usage in the first mode, highest first.
+    processes = dict.fromkeys(name for mode in modes for name in mode.cost_per_order.cpu_ms_by_process)
+    columns = [_format_column(mode, processes) for mode in modes]
+    for section, labels in columns[0].items():
         table.add_section()
-        table.add_row(Text(name, "bold"))
-        for label, format_cell in rows:
-            table.add_row(f"  {label}", *(format_cell(mode) for mode in modes))
+        table.add_row(Text(section, "bold"))
+        for label in labels:
+            table.add_row(f"  {label}", *(column[section][label] for column in columns))
     return Group(table, Text(_format_machine(comparison.machine)), *_render_verdicts(comparison))
-
-
-def _build_cpu_rows(modes: Sequence[CoordinationModeResult]) -> Sequence[RowSpec]:
-    """Build one table row of CPU time per process, sorted by usage in the first coordination mode, highest first."""
-    names = dict.fromkeys(name for mode in modes for name in mode.cost_per_order.cpu_ms_by_process)
-    return [(name, partial(_format_cpu, name)) for name in names]
-
-
-def _format_cpu(process: str, mode: CoordinationModeResult) -> str:
-    return f"{mode.cost_per_order.cpu_ms_by_process.get(process, 0.0):.2f}"
 
 
 def _format_percentiles(percentiles: Percentiles) -> str:

@@ -1,7 +1,5 @@
 """The terminal output of `dockyard bench`: tables for one client count, and for a sweep over several."""
 
-from collections.abc import Mapping, Sequence
-
 from rich.console import Group, RenderableType
 
 from dockyard_cli import ResponsiveTable
@@ -41,39 +39,34 @@ def _render_single_level(result: BenchmarkResult) -> ResponsiveTable:
 def _render_sweep(sweep: ConcurrencySweepResult) -> tuple[ResponsiveTable, ResponsiveTable]:
     names = [format_level(level.concurrency, level.lines) for level in sweep.levels]
     table = ResponsiveTable("", *names, title=f"{sweep.coordination}, medians of {sweep.rounds} rounds", right=names)
-    for name, cells in _build_rows(sweep.levels).items():
-        table.add_row(name, *cells)
+    columns = [_format_column(level) for level in sweep.levels]
+    for label in columns[0]:
+        table.add_row(label, *(column[label] for column in columns))
     summary = ResponsiveTable("", "")
     _add_idle_rows(summary, sweep)
     _add_verdict_rows(summary, sweep)
     return table, summary
 
 
-def _build_rows(levels: Sequence[SweepLevelResult]) -> Mapping[str, Sequence[str]]:
-    rows = {
-        "orders per second": [f"{level.orders_per_s:.1f}" for level in levels],
-        "  slowest to fastest round": [
-            f"{min(level.orders_per_s_by_round):.0f}–{max(level.orders_per_s_by_round):.0f}" for level in levels
-        ],
-        "latency p50, ms": [f"{level.p50_ms:.0f}" for level in levels],
-        "latency p99, ms": [f"{level.p99_ms:.0f}" for level in levels],
-        "CPU per order, ms": [f"{level.cpu_ms_per_order:.1f}" for level in levels],
+def _format_column(level: SweepLevelResult) -> dict[str, str]:
+    """Format the cells of one concurrency level, by row label."""
+    cells = {
+        "orders per second": f"{level.orders_per_s:.1f}",
+        "  slowest to fastest round": f"{min(level.orders_per_s_by_round):.0f}–{max(level.orders_per_s_by_round):.0f}",
+        "latency p50, ms": f"{level.p50_ms:.0f}",
+        "latency p99, ms": f"{level.p99_ms:.0f}",
+        "CPU per order, ms": f"{level.cpu_ms_per_order:.1f}",
+        **{f"  {name}": f"{ms:.1f}" for name, ms in level.cpu_ms_by_process.items()},
     }
-    for name in levels[0].cpu_ms_by_process:
-        rows[f"  {name}"] = [f"{level.cpu_ms_by_process[name]:.1f}" for level in levels]
-    if levels[0].databases_per_order:
-        usages = [level.total_database_usage for level in levels]
-        rows["commits per order"] = [f"{usage.commits:.1f}" for usage in usages]
-        rows["statements per order"] = [f"{usage.statements:.1f}" for usage in usages]
-    if baselines := [level.baseline for level in levels if level.baseline]:
-        rows["plain SQL baseline, orders/s"] = [f"{baseline.orders_per_s:.0f}" for baseline in baselines]
-        rows["  latency p50, ms"] = [f"{baseline.p50_ms:.1f}" for baseline in baselines]
-        rows["  CPU per order, ms"] = [f"{baseline.cpu_ms_per_order:.2f}" for baseline in baselines]
-        rows["  platform CPU / baseline CPU"] = [
-            f"{level.cpu_ms_per_order / baseline.cpu_ms_per_order:.0f}"
-            for level, baseline in zip(levels, baselines, strict=True)
-        ]
-    return rows
+    if level.databases_per_order:
+        cells["commits per order"] = f"{level.total_database_usage.commits:.1f}"
+        cells["statements per order"] = f"{level.total_database_usage.statements:.1f}"
+    if baseline := level.baseline:
+        cells["plain SQL baseline, orders/s"] = f"{baseline.orders_per_s:.0f}"
+        cells["  latency p50, ms"] = f"{baseline.p50_ms:.1f}"
+        cells["  CPU per order, ms"] = f"{baseline.cpu_ms_per_order:.2f}"
+        cells["  platform CPU / baseline CPU"] = f"{level.cpu_ms_per_order / baseline.cpu_ms_per_order:.0f}"
+    return cells
 
 
 def _format_usage(usage: CommitAndStatementCounts) -> str:
