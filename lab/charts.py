@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from matplotlib.axes import Axes
-from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
 from lab.compare.result import ComparisonResult, CoordinationModeResult
@@ -44,15 +43,8 @@ def save_sweep_chart(sweep: ConcurrencySweepResult, path: Path) -> None:
     _plot_paired_bars(databases, [usage.commits for usage in usages], [usage.statements for usage in usages], "%.1f")
     databases.set_title("database usage per order", fontsize=10)
     databases.legend(["commits", "statements"], fontsize=8, frameon=False)
-    for axes in (throughput, latency, cpu_usage, databases):
-        set_categories(axes, [format_level(level.concurrency, level.lines).replace(", ", ",\n") for level in levels])
-    machine = sweep.machine
-    figure.suptitle(
-        f"{sweep.coordination} orders, medians of {sweep.rounds} rounds, "
-        f"{machine.get('cores', '?')} cores ({machine.get('cpu', 'unknown')})",
-        fontsize=10,
-    )
-    save_figure(figure, path)
+    names = [format_level(level.concurrency, level.lines).replace(", ", ",\n") for level in levels]
+    _save_overview(figure, names, f"{sweep.coordination} orders, medians of {sweep.rounds} rounds", sweep.machine, path)
 
 
 def save_comparison_chart(comparison: ComparisonResult, path: Path) -> None:
@@ -66,14 +58,15 @@ def save_comparison_chart(comparison: ComparisonResult, path: Path) -> None:
     _plot_latencies(latency, p50, p99, ms_min=10.0)
     _plot_cpu(cpu_usage, [mode.cost_per_order.cpu_ms_by_process for mode in modes])
     _plot_consistency(consistency, modes)
-    for axes in (throughput, latency, cpu_usage, consistency):
-        set_categories(axes, [mode.coordination for mode in modes])
-    machine = comparison.machine
-    figure.suptitle(
-        f"{len(modes)} coordination modes: {comparison.orders_per_mode} orders each, "
-        f"{comparison.customers} clients, {machine.get('cores', '?')} cores ({machine.get('cpu', 'unknown')})",
-        fontsize=10,
-    )
+    title = f"{len(modes)} coordination modes: {comparison.orders_per_mode} orders each, {comparison.customers} clients"
+    _save_overview(figure, [mode.coordination for mode in modes], title, comparison.machine, path)
+
+
+def _save_overview(figure: Figure, names: Sequence[str], title: str, machine: Mapping[str, object], path: Path) -> None:
+    """Give all bar charts of a figure the same categories, add a title that names the machine, and save it."""
+    for axes in figure.axes:
+        set_categories(axes, names)
+    figure.suptitle(f"{title}, {machine.get('cores', '?')} cores ({machine.get('cpu', 'unknown')})", fontsize=10)
     save_figure(figure, path)
 
 
@@ -117,9 +110,7 @@ PROCESS_COLOURS |= {name: "black" for name in PARTICIPANTS if name not in PROCES
 
 def create_figure(width: float, height: float) -> Figure:
     """Create an empty Matplotlib figure, sized in inches, with a white background that is readable on any page."""
-    figure = Figure(figsize=(width, height), layout="constrained", facecolor="white")
-    FigureCanvasAgg(figure)
-    return figure
+    return Figure(figsize=(width, height), layout="constrained", facecolor="white")
 
 
 def save_figure(figure: Figure, path: Path) -> None:
