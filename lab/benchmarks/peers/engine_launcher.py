@@ -6,8 +6,8 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import httpx
@@ -108,17 +108,15 @@ class EngineLauncher:
         return RunningEngine(ingress, "/orders/place", [pid, *service.pids])
 
     def _start(self, name: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:
-        return self._stack.enter_context(_running(argv, environ, self._directory / f"{name}.log"))
+        spec = ChildProcessSpec(argv, self._directory / f"{name}.log", signal.SIGKILL, environ)
+        process = self._stack.enter_context(start_child(spec))
+        self._stack.callback(_kill_group, process.pid)
+        return process.pid
 
 
-@contextmanager
-def _running(argv: Sequence[str], environ: Mapping[str, str], log: Path) -> Iterator[int]:
-    with start_child(ChildProcessSpec(argv, log, signal.SIGKILL, environ)) as process:
-        try:
-            yield process.pid
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
+def _kill_group(pid: int) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
 
 
 async def _wait_until(condition: Callable[[], Awaitable[bool]]) -> None:
