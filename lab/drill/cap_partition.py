@@ -35,7 +35,7 @@ from lab.drill.cassandra_cluster import STORAGE_PORT, CassandraCluster, run_cass
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.fault_proxy import FaultProxy, FaultProxyNetwork
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLowerLimit, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.order_generator import SERVED_ZONES, build_address, format_sku
 
 MAJORITY, MINORITY = "majority", "minority"
@@ -204,16 +204,16 @@ CAP_DRILL = DrillDefinition(
     "During a partition, carts and products stay available, marked stale, while checkout refuses without a quorum.",
     run_cap,
     objectives=[
-        MetricUpperLimit(REFUSED_METRIC, 0),
-        MetricLowerLimit(STALE_CARTS_METRIC, 1),
-        MetricLowerLimit(STALE_PRODUCTS_METRIC, 1),
-        MetricUpperLimit(UNMARKED_METRIC, 0),
-        MetricUpperLimit(CHECKOUTS_ACCEPTED_METRIC, 0),
-        MetricLowerLimit(MAJORITY_CHECKOUTS_METRIC, 1),
-        MetricUpperLimit(CROSSED_METRIC, 0),
-        MetricUpperLimit(LOST_METRIC, 0),
+        MetricLimit(REFUSED_METRIC, at_most=0),
+        MetricLimit(STALE_CARTS_METRIC, at_least=1),
+        MetricLimit(STALE_PRODUCTS_METRIC, at_least=1),
+        MetricLimit(UNMARKED_METRIC, at_most=0),
+        MetricLimit(CHECKOUTS_ACCEPTED_METRIC, at_most=0),
+        MetricLimit(MAJORITY_CHECKOUTS_METRIC, at_least=1),
+        MetricLimit(CROSSED_METRIC, at_most=0),
+        MetricLimit(LOST_METRIC, at_most=0),
     ],
-    budgets=[MetricUpperLimit(CONVERGENCE_METRIC, 30)],
+    budgets=[MetricLimit(CONVERGENCE_METRIC, at_most=30)],
     comparison=ControlGroupCriterion(REFUSED_METRIC),
     start_servers=start_cassandra_network,
 )

@@ -22,7 +22,7 @@ from lab.drill.cart_client import (
 from lab.drill.cassandra_cluster import CassandraCluster, CassandraNode, run_cassandra
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLowerLimit, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 
 CARTS_IN_USE = 3
 # Each device prefers one cart replica, and falls back to the other.
@@ -201,12 +201,12 @@ CASSANDRA_DRILL = DrillDefinition(
     "At quorum, carts lose no acknowledged addition and no read is stale while Cassandra nodes fail and are replaced.",
     run_cassandra_failures,
     objectives=[
-        MetricUpperLimit(LOST_METRIC, 0),
-        MetricUpperLimit(STALE_READS_METRIC, 0),
-        MetricUpperLimit(DIVERGENT_METRIC, 0),
-        MetricLowerLimit(HINTED_METRIC, 1),
+        MetricLimit(LOST_METRIC, at_most=0),
+        MetricLimit(STALE_READS_METRIC, at_most=0),
+        MetricLimit(DIVERGENT_METRIC, at_most=0),
+        MetricLimit(HINTED_METRIC, at_least=1),
     ],
-    budgets=[MetricUpperLimit(GOSSIP_METRIC, 20)],
+    budgets=[MetricLimit(GOSSIP_METRIC, at_most=20)],
     comparison=ControlGroupCriterion(STALE_READS_METRIC),
     start_servers=start_cassandra,
 )

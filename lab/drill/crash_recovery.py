@@ -6,7 +6,7 @@ from dockyard.errors import InDoubtError, UnavailableError
 from lab.database import open_connection
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import DrillResult, MetricLowerLimit, MetricUpperLimit
+from lab.drill.report import DrillResult, MetricLimit
 from lab.load.closed_loop import SUCCESS_STATUSES, encode_order
 from lab.load.http_client import HttpConnection
 
@@ -90,8 +90,8 @@ RECOVERY_DRILL = DrillDefinition(
     "recovery",
     "A restarted process resumes all orders that were in flight.",
     run,
-    objectives=[MetricLowerLimit(IN_FLIGHT_METRIC, 1)],
-    budgets=[MetricUpperLimit(RESUMED_METRIC, 10), MetricUpperLimit(FINISHED_METRIC, 60)],
+    objectives=[MetricLimit(IN_FLIGHT_METRIC, at_least=1)],
+    budgets=[MetricLimit(RESUMED_METRIC, at_most=10), MetricLimit(FINISHED_METRIC, at_most=60)],
     # Admission control would reject most of these orders.
     disabled_in_protected={"order": "concurrency-limit"},
     environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS_MAX)}},

@@ -15,7 +15,7 @@ import uvloop
 from dockyard_cli import print_stderr
 from dockyard_cli.local.options import PlatformOptions
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillReport, DrillResult, MetricLowerLimit, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillReport, DrillResult, MetricLimit
 from lab.load.open_loop import raise_open_file_limit
 from lab.runner import start_runner, without_safeguards
 
@@ -67,8 +67,8 @@ class DrillDefinition:
     name: str
     hypothesis: str
     scenario: DrillScenarioFunction
-    objectives: Sequence[MetricUpperLimit | MetricLowerLimit] = ()
-    budgets: Sequence[MetricUpperLimit | MetricLowerLimit] = ()
+    objectives: Sequence[MetricLimit] = ()
+    budgets: Sequence[MetricLimit] = ()
     comparison: ControlGroupCriterion | None = None
     disabled_in_control: Mapping[str, str] = field(default_factory=dict)
     disabled_in_protected: Mapping[str, str] = field(default_factory=dict)
@@ -117,7 +117,7 @@ class DrillDefinition:
 
         If there is a control group without the safeguard, the protected platform must also do better than that.
         """
-        objectives = [limit.check(protected) for limit in (MetricUpperLimit(VIOLATIONS_METRIC, 0), *self.objectives)]
+        objectives = [limit.check(protected) for limit in (MetricLimit(VIOLATIONS_METRIC, at_most=0), *self.objectives)]
         if self.comparison is not None and control is not None:
             objectives.append(self.comparison.check(protected, control))
         return DrillReport(

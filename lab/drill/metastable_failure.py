@@ -7,7 +7,7 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     ClientRetryProfile,
@@ -64,7 +64,7 @@ METASTABLE_DRILL = DrillDefinition(
     "metastable",
     "The platform recovers from a load spike by itself, although customers retry.",
     run,
-    budgets=[MetricUpperLimit(RECOVERY_TIME_METRIC, 20)],
+    budgets=[MetricLimit(RECOVERY_TIME_METRIC, at_most=20)],
     comparison=ControlGroupCriterion(UNSERVED_METRIC),
     disabled_in_control={"order": "concurrency-limit"},
 )

@@ -3,7 +3,7 @@
 from dockyard.clock import SystemClock
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.load_subprocess import run_in_subprocess
 from lab.load.open_loop import (
     OpenLoopLoadGenerator,
@@ -75,7 +75,7 @@ NOISY_NEIGHBOUR_DRILL = DrillDefinition(
     "noisy-neighbour",
     "A customer that exceeds its rate limit is rejected, and the other customers are still served quickly.",
     run,
-    budgets=[MetricUpperLimit(P99_RATIO_METRIC, 3), MetricUpperLimit(UNSERVED_METRIC, 1)],
+    budgets=[MetricLimit(P99_RATIO_METRIC, at_most=3), MetricLimit(UNSERVED_METRIC, at_most=1)],
     comparison=ControlGroupCriterion(P99_METRIC),
     disabled_in_control={"order": "rate-limit,concurrency-limit"},
 )

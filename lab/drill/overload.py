@@ -4,7 +4,7 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLowerLimit, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     RequestOutcome,
@@ -69,10 +69,10 @@ OVERLOAD_DRILL = DrillDefinition(
     "At three times its capacity, the platform rejects the excess and completes the accepted orders in time.",
     run,
     budgets=[
-        MetricLowerLimit(GOODPUT_METRIC, 75),
-        MetricUpperLimit(P99_RATIO_METRIC, 3),
-        MetricUpperLimit(MEMORY_METRIC, 25),
-        MetricUpperLimit(RECOVERY_TIME_METRIC, 10),
+        MetricLimit(GOODPUT_METRIC, at_least=75),
+        MetricLimit(P99_RATIO_METRIC, at_most=3),
+        MetricLimit(MEMORY_METRIC, at_most=25),
+        MetricLimit(RECOVERY_TIME_METRIC, at_most=10),
     ],
     comparison=ControlGroupCriterion(P99_METRIC),
     disabled_in_control={"order": "concurrency-limit"},

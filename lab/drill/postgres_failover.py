@@ -24,7 +24,7 @@ from lab.drill.process_failures import (
     build_result,
     wait_for_an_order,
 )
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.servers.patroni import HighAvailability, fetch_members, is_working, kill_server
 
 COORDINATIONS = ("orchestrated", "choreographed", "tcc")
@@ -150,8 +150,8 @@ FAILOVER_DRILL = DrillDefinition(
     "failover",
     "With synchronous replication, no acknowledged order is lost when Patroni replaces the PostgreSQL primary.",
     run_failover,
-    objectives=[MetricUpperLimit(FAILED_METRIC, 0), MetricUpperLimit(LOST_METRIC, 0)],
-    budgets=[MetricUpperLimit(RECOVERY_METRIC, 40)],
+    objectives=[MetricLimit(FAILED_METRIC, at_most=0), MetricLimit(LOST_METRIC, at_most=0)],
+    budgets=[MetricLimit(RECOVERY_METRIC, at_most=40)],
     comparison=ControlGroupCriterion(LOST_METRIC),
     replicas={"order": 2},
     start_servers=start_cluster_network,

@@ -18,7 +18,7 @@ from lab.drill.definition import DrillDefinition
 from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient, OrderTiming
 from lab.drill.fault_proxy import FaultProxy
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
 from shop.service_names import MESSAGING_SERVICES
 
@@ -297,8 +297,8 @@ KILL_DRILL = DrillDefinition(
     "kill",
     "When any process is killed, another replica serves its clients and finishes its work.",
     run_kill,
-    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
-    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(SLOWDOWN_METRIC, 2)],
+    objectives=[MetricLimit(FAILED_METRIC, at_most=0)],
+    budgets=[MetricLimit(GAP_METRIC, at_most=LEASE_SECONDS + 1), MetricLimit(SLOWDOWN_METRIC, at_most=2)],
     comparison=ControlGroupCriterion(GAP_METRIC),
     replicas=dict.fromkeys(MESSAGING_SERVICES, 2),
 )
@@ -306,8 +306,8 @@ FREEZE_DRILL = DrillDefinition(
     "freeze",
     "Other replicas take over the orders of a frozen process, which can write nothing when it resumes.",
     run_freeze,
-    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
-    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(TAKEOVER_METRIC, 9)],
+    objectives=[MetricLimit(FAILED_METRIC, at_most=0)],
+    budgets=[MetricLimit(GAP_METRIC, at_most=LEASE_SECONDS + 1), MetricLimit(TAKEOVER_METRIC, at_most=9)],
     comparison=ControlGroupCriterion(GAP_METRIC),
     replicas={"order": 3},
 )
@@ -321,15 +321,15 @@ DATABASE_RESTART_DRILL = DrillDefinition(
     "database-restart",
     "When the database server is killed and restarts, orders continue where they stopped.",
     run_database_restart,
-    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
-    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
+    objectives=[MetricLimit(FAILED_METRIC, at_most=0)],
+    budgets=[MetricLimit(GAP_METRIC, at_most=10)],
     replicas={"order": 2},
 )
 REDIS_FAILOVER_DRILL = DrillDefinition(
     "redis-failover",
     "When Sentinel replaces the Redis primary and the newest events are lost, every choreographed order still ends.",
     run_redis_failover,
-    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
-    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
+    objectives=[MetricLimit(FAILED_METRIC, at_most=0)],
+    budgets=[MetricLimit(GAP_METRIC, at_most=10)],
     start_servers=start_sentinel_group,
 )

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     ClientRetryProfile,
@@ -111,8 +111,8 @@ BREAKER_DRILL = DrillDefinition(
     "breaker",
     "The circuit breaker stops calls to a provider that hangs, and orders continue once it responds again.",
     run_breaker,
-    objectives=[MetricUpperLimit(CONCURRENT_REQUESTS_METRIC, 128)],
-    budgets=[MetricUpperLimit(RECOVERY_TIME_METRIC, 10)],
+    objectives=[MetricLimit(CONCURRENT_REQUESTS_METRIC, at_most=128)],
+    budgets=[MetricLimit(RECOVERY_TIME_METRIC, at_most=10)],
     comparison=ControlGroupCriterion(REQUESTS_METRIC),
     disabled_in_control={"payment": "breaker"},
 )
@@ -147,7 +147,7 @@ RETRY_STORM_DRILL = DrillDefinition(
     "retry-storm",
     "When every call to the provider fails, retries add little to its load.",
     run_retry_storm,
-    budgets=[MetricUpperLimit(AMPLIFICATION_METRIC, 1.15)],
+    budgets=[MetricLimit(AMPLIFICATION_METRIC, at_most=1.15)],
     comparison=ControlGroupCriterion(AMPLIFICATION_METRIC),
     disabled_in_control={"payment": "breaker,retry-budget"},
 )

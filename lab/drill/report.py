@@ -1,5 +1,6 @@
 """The results of a failure or overload drill: measured metrics, and the limits that they are checked against."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -50,33 +51,19 @@ class DrillReport:
 
 
 @dataclass(frozen=True, slots=True)
-class MetricUpperLimit:
-    """An upper limit that a metric of a failure drill, such as the number of failed orders, must not exceed."""
+class MetricLimit:
+    """A lower or an upper limit for a metric of a failure drill, such as goodput or the number of failed orders."""
 
     metric: str
-    limit: float
+    at_least: float = -math.inf
+    at_most: float = math.inf
 
     def check(self, result: DrillResult) -> MetricCheckResult:
-        """Check that a metric measured in a failure drill does not exceed its upper limit. A value of None fails."""
+        """Check that a metric measured in a failure drill is within its limit. A value of None fails."""
         value = result.metrics[self.metric]
-        return MetricCheckResult(
-            self.metric, format_metric(value), f"≤ {self.limit:g}", value is not None and value <= self.limit
-        )
-
-
-@dataclass(frozen=True, slots=True)
-class MetricLowerLimit:
-    """A lower limit that a metric of a failure drill, such as goodput, must reach."""
-
-    metric: str
-    limit: float
-
-    def check(self, result: DrillResult) -> MetricCheckResult:
-        """Check that a metric measured in a failure drill reaches its lower limit. A value of None fails."""
-        value = result.metrics[self.metric]
-        return MetricCheckResult(
-            self.metric, format_metric(value), f"≥ {self.limit:g}", value is not None and value >= self.limit
-        )
+        target = f"≥ {self.at_least:g}" if self.at_most == math.inf else f"≤ {self.at_most:g}"
+        met = value is not None and self.at_least <= value <= self.at_most
+        return MetricCheckResult(self.metric, format_metric(value), target, met)
 
 
 @dataclass(frozen=True, slots=True)

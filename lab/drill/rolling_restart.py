@@ -4,7 +4,7 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.open_loop import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
 from shop.service_names import SERVICE_NAMES
 
@@ -53,6 +53,6 @@ ROLLING_RESTART_DRILL = DrillDefinition(
     "rolling-restart",
     "Every process can be replaced under load without a failed request.",
     run,
-    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    objectives=[MetricLimit(FAILED_METRIC, at_most=0)],
     comparison=ControlGroupCriterion(FAILED_METRIC),
 )

@@ -7,13 +7,13 @@ import pytest
 from lab.commands.drill import SUMMARIES
 from lab.drill.definition import VIOLATIONS_METRIC
 from lab.drill.registry import DRILLS
-from lab.drill.report import ControlGroupCriterion, DrillReport, DrillResult, MetricLowerLimit, MetricUpperLimit
+from lab.drill.report import ControlGroupCriterion, DrillReport, DrillResult, MetricLimit
 from lab.run_without_safeguards import NULL_OBJECTS
 
 DRILL = replace(
     DRILLS["overload"],
-    objectives=[MetricUpperLimit("failed", 0)],
-    budgets=[MetricLowerLimit("goodput", 60), MetricUpperLimit("recovery", 10)],
+    objectives=[MetricLimit("failed", at_most=0)],
+    budgets=[MetricLimit("goodput", at_least=60), MetricLimit("recovery", at_most=10)],
     comparison=ControlGroupCriterion("p99"),
 )
 PASSING_METRICS = {VIOLATIONS_METRIC: 0, "failed": 0, "goodput": 60, "recovery": 10, "p99": 100}
