@@ -3,16 +3,9 @@
 from dockyard.clock import SystemClock
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
 from lab.load.load_subprocess import run_in_subprocess
-from lab.load.open_loop import (
-    OpenLoopLoadGenerator,
-    RequestOutcome,
-    count_outcomes,
-    count_served_by_second,
-    p99_ms,
-    unserved_percent,
-)
+from lab.load.open_loop import OpenLoopLoadGenerator, RequestOutcome, p99_ms, unserved_percent
 from lab.load.order_generator import generate_orders
 
 # The load of the noisy customer and of all the others, as multiples of the capacity.
@@ -44,21 +37,17 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
         p99_ms(quiet_samples, *RequestOutcome),
         p99_ms([sample for sample in samples if sample.offset_seconds >= ONSET_SECONDS], *RequestOutcome),
     )
-    return DrillResult(
-        protected,
-        {
-            "other customers' p99 without noise, ms": quiet_ms,
-            "other customers' p99 at the onset, ms": p99_ms(
-                [sample for sample in samples if sample.offset_seconds < ONSET_SECONDS], *RequestOutcome
-            ),
-            P99_METRIC: noisy_ms,
-            P99_RATIO_METRIC: round(noisy_ms / quiet_ms, 1),
-            UNSERVED_METRIC: unserved_percent(samples),
-            "noisy customer's orders not served, %": noise.result(),
-        },
-        count_outcomes(samples),
-        count_served_by_second(samples),
-    )
+    metrics = {
+        "other customers' p99 without noise, ms": quiet_ms,
+        "other customers' p99 at the onset, ms": p99_ms(
+            [sample for sample in samples if sample.offset_seconds < ONSET_SECONDS], *RequestOutcome
+        ),
+        P99_METRIC: noisy_ms,
+        P99_RATIO_METRIC: round(noisy_ms / quiet_ms, 1),
+        UNSERVED_METRIC: unserved_percent(samples),
+        "noisy customer's orders not served, %": noise.result(),
+    }
+    return build_open_loop_result(protected, metrics, samples)
 
 
 async def send_noise(

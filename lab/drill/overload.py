@@ -4,15 +4,8 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
-from lab.load.open_loop import (
-    RECOVERY_TIME_METRIC,
-    RequestOutcome,
-    count_outcomes,
-    count_served_by_second,
-    find_recovery_second,
-    p99_ms,
-)
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
+from lab.load.open_loop import RECOVERY_TIME_METRIC, RequestOutcome, find_recovery_second, p99_ms
 
 # The load before, during and after the overload, as a multiple of the capacity.
 LIGHT_LOAD_FACTOR, OVERLOAD_FACTOR, RECOVERY_LOAD_FACTOR = 0.05, 3.0, 0.6
@@ -45,23 +38,19 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
     # Requests that timed out count too: leaving them out would understate the latency under overload.
     accepted_ms = p99_ms(samples, RequestOutcome.FINISHED, RequestOutcome.PENDING, RequestOutcome.FAILED)
-    return DrillResult(
-        protected,
-        {
-            "capacity, orders/s": round(capacity, 1),
-            "goodput, orders/s": round(goodput, 1),
-            GOODPUT_METRIC: round(100 * goodput / capacity),
-            "p99 at light load, ms": p99_ms(light_samples, RequestOutcome.FINISHED),
-            "p99 at full load, ms": env.full_load_p99_ms,
-            P99_METRIC: accepted_ms,
-            P99_RATIO_METRIC: round(accepted_ms / env.full_load_p99_ms, 1),
-            "p99 of rejections, ms": p99_ms(samples, RequestOutcome.REJECTED),
-            MEMORY_METRIC: memory.growth_percent,
-            RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
-        },
-        count_outcomes(samples),
-        count_served_by_second([*samples, *(sample.shift(seconds) for sample in recovery_samples)]),
-    )
+    metrics = {
+        "capacity, orders/s": round(capacity, 1),
+        "goodput, orders/s": round(goodput, 1),
+        GOODPUT_METRIC: round(100 * goodput / capacity),
+        "p99 at light load, ms": p99_ms(light_samples, RequestOutcome.FINISHED),
+        "p99 at full load, ms": env.full_load_p99_ms,
+        P99_METRIC: accepted_ms,
+        P99_RATIO_METRIC: round(accepted_ms / env.full_load_p99_ms, 1),
+        "p99 of rejections, ms": p99_ms(samples, RequestOutcome.REJECTED),
+        MEMORY_METRIC: memory.growth_percent,
+        RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
+    }
+    return build_open_loop_result(protected, metrics, samples, recovery_samples, seconds)
 
 
 OVERLOAD_DRILL = DrillDefinition(

@@ -8,14 +8,12 @@ from aiohttp import web
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
 from lab.load.open_loop import (
     RECOVERY_TIME_METRIC,
     ClientRetryProfile,
     RequestOutcome,
     RequestSample,
-    count_outcomes,
-    count_served_by_second,
     find_recovery_second,
     p99_ms,
 )
@@ -93,18 +91,14 @@ async def run_breaker(env: DrillEnvironment, seconds: float, *, protected: bool)
     recovery_samples = await recovery_load.run(LOAD_FACTOR * capacity, RECOVERY_PHASE_SECONDS)
     for generator in (outage_load, recovery_load):
         generator.close()
-    return DrillResult(
-        protected,
-        {
-            "orders accepted": _count_accepted(samples),
-            REQUESTS_METRIC: request_count,
-            CONCURRENT_REQUESTS_METRIC: peak_concurrency,
-            RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
-            "p99 after the outage, ms": p99_ms(recovery_samples, RequestOutcome.FINISHED, RequestOutcome.PENDING),
-        },
-        count_outcomes(samples),
-        count_served_by_second([*samples, *(sample.shift(seconds) for sample in recovery_samples)]),
-    )
+    metrics = {
+        "orders accepted": _count_accepted(samples),
+        REQUESTS_METRIC: request_count,
+        CONCURRENT_REQUESTS_METRIC: peak_concurrency,
+        RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
+        "p99 after the outage, ms": p99_ms(recovery_samples, RequestOutcome.FINISHED, RequestOutcome.PENDING),
+    }
+    return build_open_loop_result(protected, metrics, samples, recovery_samples, seconds)
 
 
 BREAKER_DRILL = DrillDefinition(
@@ -127,16 +121,12 @@ async def run_retry_storm(env: DrillEnvironment, seconds: float, *, protected: b
         samples = await generator.run(LOAD_FACTOR * capacity, seconds)
         request_count = provider.request_count
     generator.close()
-    return DrillResult(
-        protected,
-        {
-            "orders accepted": _count_accepted(samples),
-            REQUESTS_METRIC: request_count,
-            AMPLIFICATION_METRIC: round(request_count / max(len(samples), 1), 2),
-        },
-        count_outcomes(samples),
-        count_served_by_second(samples),
-    )
+    metrics = {
+        "orders accepted": _count_accepted(samples),
+        REQUESTS_METRIC: request_count,
+        AMPLIFICATION_METRIC: round(request_count / max(len(samples), 1), 2),
+    }
+    return build_open_loop_result(protected, metrics, samples)
 
 
 def _count_accepted(samples: Sequence[RequestSample]) -> int:

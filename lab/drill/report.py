@@ -4,6 +4,8 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from lab.load.open_loop import RequestSample, count_outcomes, count_served_by_second
+
 
 @dataclass(frozen=True, slots=True)
 class DrillResult:
@@ -23,6 +25,21 @@ class DrillResult:
     served: Sequence[int] = ()
     faults: Sequence[float] = ()
     observations: Sequence[str] = ()
+
+
+def build_open_loop_result(
+    protected: bool,
+    metrics: Mapping[str, float | None],
+    samples: Sequence[RequestSample],
+    recovery_samples: Sequence[RequestSample] = (),
+    recovery_offset_seconds: float = 0.0,
+) -> DrillResult:
+    """Build the result of a drill from the samples of its fault, and of a recovery phase that started later.
+
+    The outcomes cover only the fault.
+    """
+    timeline = [*samples, *(sample.shift(recovery_offset_seconds) for sample in recovery_samples)]
+    return DrillResult(protected, metrics, count_outcomes(samples), count_served_by_second(timeline))
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,8 @@ import asyncio
 
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
-from lab.load.open_loop import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
+from lab.load.open_loop import RequestOutcome, RequestSample, p99_ms
 from shop.service_names import SERVICE_NAMES
 
 LOAD_FACTOR = 0.3
@@ -35,18 +35,12 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
             await asyncio.to_thread(restart, name)
         restarted.set()
     generator.close()
-    return DrillResult(
-        protected,
-        {
-            FAILED_METRIC: sum(
-                sample.outcome in {RequestOutcome.FAILED, RequestOutcome.REJECTED} for sample in samples
-            ),
-            "requests": len(samples),
-            "p99, ms": p99_ms(samples, *RequestOutcome),
-        },
-        count_outcomes(samples),
-        count_served_by_second(samples),
-    )
+    metrics = {
+        FAILED_METRIC: sum(sample.outcome in {RequestOutcome.FAILED, RequestOutcome.REJECTED} for sample in samples),
+        "requests": len(samples),
+        "p99, ms": p99_ms(samples, *RequestOutcome),
+    }
+    return build_open_loop_result(protected, metrics, samples)
 
 
 ROLLING_RESTART_DRILL = DrillDefinition(
