@@ -3,8 +3,9 @@
 import asyncio
 
 from lab.drill.definition import DrillDefinition
-from lab.drill.environment import DrillEnvironment
+from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
+from lab.load.machine import read_resident_bytes
 from lab.load.open_loop import RECOVERY_TIME_METRIC, RequestOutcome, find_recovery_second, p99_ms
 
 # The load before, during and after the overload, as a multiple of the capacity.
@@ -25,12 +26,15 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     generator = env.create_load_generator()
     light_samples = await generator.run(LIGHT_LOAD_FACTOR * capacity, LIGHT_LOAD_SECONDS)
     env.on_progress(f"sending {OVERLOAD_FACTOR * capacity:.0f} orders/s for {seconds:.0f} s")
-    async with env.monitor_memory("order") as memory, asyncio.TaskGroup() as group:
+    memory_bytes: list[int] = []
+    async with asyncio.TaskGroup() as group:
+        sampling = group.create_task(_sample_memory(env, memory_bytes))
         overload = group.create_task(generator.run(OVERLOAD_FACTOR * capacity, seconds))
         await env.clock.sleep(seconds)
         env.on_progress(f"the overload is over; sending {RECOVERY_LOAD_FACTOR * capacity:.0f} orders/s")
         recovery_samples = await generator.run(RECOVERY_LOAD_FACTOR * capacity, RECOVERY_PHASE_SECONDS)
         samples = await overload
+        sampling.cancel()
     generator.close()
     goodput = (
         sum(sample.is_served and sample.offset_seconds + sample.latency_seconds <= seconds for sample in samples)
@@ -47,10 +51,18 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
         P99_METRIC: accepted_ms,
         P99_RATIO_METRIC: round(accepted_ms / env.full_load_p99_ms, 1),
         "p99 of rejections, ms": p99_ms(samples, RequestOutcome.REJECTED),
-        MEMORY_METRIC: memory.growth_percent,
+        MEMORY_METRIC: round(100 * (max(memory_bytes) / memory_bytes[0] - 1), 1),
         RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
     }
     return build_open_loop_result(protected, metrics, samples, recovery_samples, seconds)
+
+
+async def _sample_memory(env: DrillEnvironment, memory_bytes: list[int]) -> None:
+    """Keep appending the resident memory of the order service to a list, until the task is cancelled."""
+    pid = env.platform.pid("order")
+    while True:
+        memory_bytes.append(read_resident_bytes(pid))
+        await env.clock.sleep(SAMPLE_INTERVAL_SECONDS)
 
 
 OVERLOAD_DRILL = DrillDefinition(
