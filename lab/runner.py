@@ -34,6 +34,7 @@ from lab.load.tokens import sign_tokens
 from lab.shop_audit import AuditReport, audit_databases
 from shop.coordination_modes import CoordinationMode
 
+T = TypeVar("T")
 P_co = TypeVar("P_co", bound=PlatformEndpoints, covariant=True)
 
 # Unmeasured load that opens connections, fills pools and prepares statements.
@@ -90,10 +91,10 @@ class Runner(Generic[P_co]):
         """
         return generate_orders(self.new_key_prefix(), self.tokens.customers, coordination, shares, lines, seed)
 
-    def take_for(self, seconds: float, orders: Iterator[GeneratedOrder]) -> Iterator[GeneratedOrder]:
-        """Return a series of orders that ends `seconds` from now."""
+    def take_for(self, seconds: float, items: Iterator[T]) -> Iterator[T]:
+        """Return a series of items, such as orders, that ends `seconds` from now."""
         deadline = self.clock.monotonic() + seconds
-        return takewhile(lambda _: self.clock.monotonic() < deadline, orders)
+        return takewhile(lambda _: self.clock.monotonic() < deadline, items)
 
     async def place_orders(
         self,

@@ -1,8 +1,14 @@
 """The environment in which a failure drill runs: a dedicated platform and load generators."""
 
+from collections.abc import Iterator, Sequence
+from itertools import chain, cycle
+from typing import TypeVar
+
 from dockyard_cli.local.platform import LocalPlatform
 from lab.load.open_loop import ClientRetryProfile, OpenLoopLoadGenerator
 from lab.runner import WARM_UP_SECONDS, Runner
+
+T = TypeVar("T")
 
 # Enough clients to saturate the platform. More would only increase latency.
 FULL_LOAD_CONCURRENCY = 64
@@ -39,6 +45,10 @@ class DrillEnvironment(Runner[LocalPlatform]):
         capacity = len(results.finished) / (self.clock.monotonic() - started_at)
         self.on_progress(f"capacity: {capacity:.0f} orders/s")
         return capacity
+
+    def repeat_for(self, seconds: float, faults: Sequence[T]) -> Iterator[T]:
+        """Return every fault, or its target, once, and then all of them in turn until `seconds` from now."""
+        return chain(faults, self.take_for(seconds, cycle(faults)))
 
     def create_load_generator(self, profile: ClientRetryProfile | None = None) -> OpenLoopLoadGenerator:
         return OpenLoopLoadGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)

@@ -5,7 +5,7 @@ import signal
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import asdict, replace
-from itertools import cycle, pairwise
+from itertools import pairwise
 
 from dockyard.errors import UnavailableError
 from dockyard_cli.local.database_cluster import ClusterMember
@@ -82,10 +82,7 @@ async def run_failover(env: DrillEnvironment, seconds: float, *, protected: bool
     recovery_seconds: list[float] = []
     acknowledged_during: dict[str, set[str]] = {action: set() for action in faults}
     async with background_load(env, *COORDINATIONS) as client:
-        deadline = env.clock.monotonic() + (seconds if protected else 0)
-        for action, inject in cycle(faults.items()):
-            if len(recovery_seconds) >= len(faults) and env.clock.monotonic() >= deadline:
-                break
+        for action, inject in env.repeat_for(seconds if protected else 0, [*faults.items()]):
             primary = await _wait_for_standbys(env, "quorum_standby" if protected else "replica")
             env.on_progress(f"{action} the primary, {primary}")
             client.fault_times.append(env.clock.monotonic())

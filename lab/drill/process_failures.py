@@ -80,11 +80,8 @@ async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) ->
     """
     restarts: list[_RestartTimestamps] = []
     async with background_load(env) as client:
-        deadline = env.clock.monotonic() + seconds
         names = [name for service in MESSAGING_SERVICES for name in env.platform.replicas(service)]
-        for name in cycle(names):
-            if len(restarts) >= len(names) and env.clock.monotonic() >= deadline:
-                break
+        for name in env.repeat_for(seconds, names):
             env.on_progress(f"killing {name}")
             pid, killed_at = env.platform.kill(name), env.clock.monotonic()
             client.fault_times.append(killed_at)
@@ -215,17 +212,14 @@ async def _run_outages(
 
 async def run_database_restart(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillResult:
     """Run the database restart drill: under load, kill PostgreSQL after each restart until `seconds` have passed."""
-    kills = 0
     async with background_load(env) as client:
-        deadline = env.clock.monotonic() + seconds
-        while kills == 0 or env.clock.monotonic() < deadline:
+        for name in env.repeat_for(seconds, [DATABASE_PROCESS]):
             env.on_progress("killing PostgreSQL")
-            pid = env.platform.kill(DATABASE_PROCESS)
+            pid = env.platform.kill(name)
             client.fault_times.append(env.clock.monotonic())
-            kills += 1
-            await asyncio.to_thread(env.platform.wait_ready, DATABASE_PROCESS, not_pid=pid)
+            await asyncio.to_thread(env.platform.wait_ready, name, not_pid=pid)
             await env.clock.sleep(STEADY_STATE_SECONDS)
-    return build_result(client, protected, {"database restarts": kills})
+    return build_result(client, protected, {"database restarts": len(client.fault_times)})
 
 
 @contextmanager
@@ -239,11 +233,9 @@ async def run_redis_failover(env: DrillEnvironment, seconds: float, *, protected
 
     Every failover loses the newest events, so the outboxes must publish them again.
     """
-    redis = env.servers
-    assert isinstance(redis, SentinelGroup)
+    assert isinstance(env.servers, SentinelGroup)
     async with background_load(env, "choreographed") as client:
-        deadline = env.clock.monotonic() + seconds
-        while not client.fault_times or env.clock.monotonic() < deadline:
+        for redis in env.repeat_for(seconds, [env.servers]):
             env.on_progress("killing the Redis primary")
             client.fault_times.append(env.clock.monotonic())
             await asyncio.to_thread(redis.fail_over, REPLICATION_LAG_SECONDS)
