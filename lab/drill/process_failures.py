@@ -2,8 +2,8 @@
 
 import asyncio
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass, replace
 from itertools import cycle, pairwise
 from statistics import median
@@ -17,7 +17,7 @@ from dockyard_cli.system import HOST
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient, OrderTiming
-from lab.drill.fault_proxy import FaultProxy
+from lab.drill.fault_proxy import FaultProxyNetwork
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
 from shop.service_names import MESSAGING_SERVICES
@@ -126,20 +126,15 @@ async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) 
     Each pause outlasts the replica's lease on its sagas, so that the other replicas take them over.
     """
 
-    @asynccontextmanager
-    async def freeze(name: str) -> AsyncIterator[None]:
+    @contextmanager
+    def freeze(name: str) -> Iterator[None]:
         env.platform.kill(name, signal.SIGSTOP)
         try:
             yield
         finally:
             env.platform.kill(name, signal.SIGCONT)
 
-    async def pick_busiest() -> str:
-        return max(await _fetch_leases(env), key=lambda item: item[1].sagas)[0]
-
-    async with background_load(env) as client:
-        metrics = await _run_outages(env, client, seconds, pick_busiest, freeze)
-    return build_result(client, protected, metrics)
+    return await _run_outages(env, seconds, protected, freeze)
 
 
 async def run_partition(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillResult:
@@ -150,64 +145,49 @@ async def run_partition(env: DrillEnvironment, seconds: float, *, protected: boo
     name = [*env.platform.replicas("order")][-1]
     url = urlsplit(env.platform.database_urls["order"])
     assert url.hostname and url.port, "the order database URL must have a host and a port"
-    proxy = FaultProxy((url.hostname, url.port))
-    await proxy.open()
-    proxied_url = url._replace(netloc=f"{url.netloc.rpartition('@')[0]}@{HOST}:{proxy.port}")
-    await asyncio.to_thread(env.platform.restart, name, {"DOCKYARD_ORDER_DATABASE_URL": proxied_url.geturl()})
-
-    @asynccontextmanager
-    async def cut_off(_: str) -> AsyncIterator[None]:
-        await proxy.freeze()
-        try:
-            yield
-        finally:
-            await proxy.open()
-
-    async def pick_replica() -> str:
-        return name
-
-    async with background_load(env) as client:
-        metrics = await _run_outages(env, client, seconds, pick_replica, cut_off)
-    # Reconnect the replica directly to the database before the proxy closes, so that it can shut down cleanly.
-    await asyncio.to_thread(env.platform.restart, name, {})
-    await proxy.cut()
-    return build_result(client, protected, metrics)
+    with closing(FaultProxyNetwork({("database", name): (url.hostname, url.port)})) as network:
+        netloc = f"{url.netloc.rpartition('@')[0]}@{HOST}:{network.get_port('database', name)}"
+        environ = {"DOCKYARD_ORDER_DATABASE_URL": url._replace(netloc=netloc).geturl()}
+        await asyncio.to_thread(env.platform.restart, name, environ)
+        result = await _run_outages(env, seconds, protected, network.freeze, name)
+        # Reconnect the replica directly to the database before the proxy closes, so that it can shut down cleanly.
+        await asyncio.to_thread(env.platform.restart, name, {})
+    return result
 
 
 async def _run_outages(
     env: DrillEnvironment,
-    client: FailoverLoadClient,
     seconds: float,
-    pick_replica: Callable[[], Awaitable[str]],
-    inject_fault: Callable[[str], AbstractAsyncContextManager[None]],
-) -> dict[str, float | None]:
+    protected: bool,
+    inject_fault: Callable[[str], AbstractContextManager[None]],
+    replica: str | None = None,
+) -> DrillResult:
     """Repeatedly make an order service replica unavailable, and measure how soon its in-flight orders finish.
 
-    Each outage lasts three times as long as the replica's lease on its sagas.
+    Each outage lasts three times as long as the replica's lease on its sagas. The default replica is the busiest one.
     """
     takeover_seconds: list[float] = []
-    outages = 0
-    deadline = env.clock.monotonic() + seconds
-    while outages == 0 or env.clock.monotonic() < deadline:
-        name = await pick_replica()
-        env.on_progress(f"making {name} unavailable for {OUTAGE_SECONDS:.0f} s")
-        started_at = env.clock.monotonic()
-        client.fault_times.append(started_at)
-        async with inject_fault(name):
-            await env.clock.sleep(OUTAGE_SECONDS)
-        outages += 1
-        await env.clock.sleep(STEADY_STATE_SECONDS)
-        takeover_seconds += [
-            order.finished_at - started_at
-            for order in client.results.finished
-            if _was_in_flight(order, name, started_at)
-        ]
-    return {
-        "replicas lost": outages,
-        "orders on the lost replica": len(takeover_seconds),
-        TAKEOVER_METRIC: round(max(takeover_seconds, default=0.0), 1),
-        "writes rejected by fencing": sum(lease.writes_fenced for _, lease in await _fetch_leases(env)),
-    }
+    async with background_load(env) as client:
+        for target in env.repeat_for(seconds, [replica]):
+            name = target or max(await _fetch_leases(env), key=lambda item: item[1].sagas)[0]
+            env.on_progress(f"making {name} unavailable for {OUTAGE_SECONDS:.0f} s")
+            started_at = env.clock.monotonic()
+            client.fault_times.append(started_at)
+            with inject_fault(name):
+                await env.clock.sleep(OUTAGE_SECONDS)
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+            takeover_seconds += [
+                order.finished_at - started_at
+                for order in client.results.finished
+                if order.first_replica == name and order.started_at < started_at < order.finished_at
+            ]
+        metrics = {
+            "replicas lost": len(client.fault_times),
+            "orders on the lost replica": len(takeover_seconds),
+            TAKEOVER_METRIC: round(max(takeover_seconds, default=0.0), 1),
+            "writes rejected by fencing": sum(lease.writes_fenced for _, lease in await _fetch_leases(env)),
+        }
+    return build_result(client, protected, metrics)
 
 
 async def run_database_restart(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillResult:
@@ -253,10 +233,6 @@ async def wait_for_an_order(client: FailoverLoadClient, clock: Clock) -> None:
         await clock.sleep(SAMPLE_INTERVAL_SECONDS)
 
 
-def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
-    return order.first_replica == process and order.started_at < failed_at < order.finished_at
-
-
 async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, ReplicaLeaseMetrics]]:
     """Fetch the name of each order service replica that holds a lease for running sagas, and the lease's state."""
     urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
@@ -264,7 +240,7 @@ async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, ReplicaLea
     return [(name, health.lease) for name, health in zip(urls, results, strict=True) if health and health.lease]
 
 
-def build_result(client: FailoverLoadClient, protected: bool, metrics: dict[str, float | None]) -> DrillResult:
+def build_result(client: FailoverLoadClient, protected: bool, metrics: Mapping[str, float | None]) -> DrillResult:
     finished = sorted(client.results.finished, key=lambda order: order.finished_at)
     started_at = finished[0].finished_at if finished else 0.0
     by_second = [0] * (int(finished[-1].finished_at - started_at) + 1 if finished else 0)
