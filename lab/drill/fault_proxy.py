@@ -5,13 +5,10 @@ import socket
 import struct
 import threading
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator, Mapping
-from concurrent.futures import Future
-from contextlib import contextmanager
-from typing import Any, TypeVar
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any
 
 from dockyard_cli.system import HOST
-
-R = TypeVar("R")
 
 CHUNK_BYTES = 64 * 1024
 OPERATION_TIMEOUT_SECONDS = 30.0
@@ -129,23 +126,19 @@ class FaultProxyNetwork:
         """Return the port of the fault-injecting proxy through which `service` connects to `peer`."""
         return self._proxies[service, peer].port
 
-    @contextmanager
-    def cut(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
+    def cut(self, peer: str, *, sources: Collection[str] = ()) -> AbstractContextManager[None]:
         """Simulate a network outage inside the `with` block by resetting and refusing connections to `peer`.
 
         `sources` limits the fault to the connections from those services.
         """
-        with self._inject_fault(peer, sources, FaultProxy.cut):
-            yield
+        return self._inject_fault(peer, sources, FaultProxy.cut)
 
-    @contextmanager
-    def freeze(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
+    def freeze(self, peer: str, *, sources: Collection[str] = ()) -> AbstractContextManager[None]:
         """Stall traffic to and from `peer` inside the `with` block, and deliver it afterwards.
 
         `sources` limits the fault to the connections from those services.
         """
-        with self._inject_fault(peer, sources, FaultProxy.freeze):
-            yield
+        return self._inject_fault(peer, sources, FaultProxy.freeze)
 
     def reset(self, peer: str) -> None:
         """Abort every proxied connection to `peer` with a TCP reset."""
@@ -180,9 +173,8 @@ class FaultProxyNetwork:
         assert proxies, f"no proxy forwards to {peer}"
         return proxies
 
-    def _run(self, coroutine: Coroutine[Any, Any, R]) -> R:
-        future: Future[R] = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
-        return future.result(OPERATION_TIMEOUT_SECONDS)
+    def _run(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(OPERATION_TIMEOUT_SECONDS)
 
 
 async def _wait_for_tasks() -> None:
