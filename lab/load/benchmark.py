@@ -67,10 +67,10 @@ class Benchmark:
         if not self.runner.admin_urls:
             return CommitAndStatementCounts()
         self.runner.on_progress(f"measuring the idle platform for {IDLE_MEASUREMENT_SECONDS:.0f} s")
-        before, started_at = await self._fetch_database_usage(), self._clock.monotonic()
+        before, started_at = await fetch_database_usage(self.runner.admin_urls), self._clock.monotonic()
         await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
-        rates = compute_usage_rates(await self._fetch_database_usage(), before, self._clock.monotonic() - started_at)
-        return sum_usage(rates.values())
+        after = await fetch_database_usage(self.runner.admin_urls)
+        return sum_usage(compute_usage_rates(after, before, self._clock.monotonic() - started_at).values())
 
     async def run_load(self, concurrency: int, lines: OrderSize, seconds: float) -> LoadResults:
         """Keep `concurrency` orders in flight for `seconds`."""
@@ -82,11 +82,11 @@ class Benchmark:
 
         The services' metrics are scraped outside the timed period.
         """
-        usage_before = await self._fetch_database_usage()
+        usage_before = await fetch_database_usage(self.runner.admin_urls)
         cpu_before, started_at = self.runner.read_cpu_seconds(), self._clock.monotonic()
         results = await self.run_load(concurrency, lines, seconds)
         elapsed, cpu_after = self._clock.monotonic() - started_at, self.runner.read_cpu_seconds()
-        usage_after = await self._fetch_database_usage()
+        usage_after = await fetch_database_usage(self.runner.admin_urls)
         orders = max(len(results.finished), 1)
         cpu = {name: (after - cpu_before[name]) * 1000 / orders for name, after in cpu_after.items()}
         return BenchmarkMetrics(
@@ -101,9 +101,6 @@ class Benchmark:
             outcomes=dict(results.count_outcomes().most_common()),
             failed=len(results.failed),
         )
-
-    async def _fetch_database_usage(self) -> Mapping[str, CommitAndStatementCounts]:
-        return await fetch_database_usage(self.runner.admin_urls) if self.runner.admin_urls else {}
 
     async def measure_commits_before_response(self) -> float | None:
         """Return the median number of database commits between a single client's order request and its response.

@@ -75,22 +75,20 @@ async def run_sweep(benchmark: Benchmark, rounds: int, seconds: float) -> Concur
     for concurrency, lines in LOAD_LEVELS:
         await benchmark.run_load(concurrency, lines, WARM_UP_SECONDS)
     commits = await benchmark.measure_commits_before_response()
-    metrics_by_level: list[list[BenchmarkMetrics]] = [[] for _ in LOAD_LEVELS]
-    baselines: list[list[BaselineResult]] = [[] for _ in LOAD_LEVELS]
-    for step in range(rounds * len(LOAD_LEVELS)):
-        index = step % len(LOAD_LEVELS)
-        concurrency, lines = LOAD_LEVELS[index]
+    metrics_by_level: dict[tuple[int, OrderSize], list[BenchmarkMetrics]] = {level: [] for level in LOAD_LEVELS}
+    baselines: dict[tuple[int, OrderSize], list[BaselineResult]] = {level: [] for level in LOAD_LEVELS}
+    for step, (concurrency, lines) in enumerate(LOAD_LEVELS * rounds, 1):
         metrics = await benchmark.measure(concurrency, lines, seconds)
-        metrics_by_level[index].append(metrics)
+        metrics_by_level[concurrency, lines].append(metrics)
         if POSTGRES in runner.pids:
-            baselines[index].append(await benchmark.run_baseline(concurrency, BASELINE_SECONDS))
-        counter = f"[{step + 1}/{rounds * len(LOAD_LEVELS)}]"
+            baselines[concurrency, lines].append(await benchmark.run_baseline(concurrency, BASELINE_SECONDS))
+        counter = f"[{step}/{rounds * len(LOAD_LEVELS)}]"
         runner.on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders/s")
     report = await runner.audit()
     return ConcurrencySweepResult(
         benchmark.coordination,
         rounds,
-        [summarise_level(*level, metrics_by_level[index], baselines[index]) for index, level in enumerate(LOAD_LEVELS)],
+        [summarise_level(*level, metrics_by_level[level], baselines[level]) for level in LOAD_LEVELS],
         idle,
         commits,
         len(report.violations),

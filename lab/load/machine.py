@@ -5,6 +5,7 @@ The measurements read /proc, so they need Linux.
 
 import os
 import platform
+import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -23,7 +24,7 @@ _CPU_TICKS = slice(11, 15)
 def describe_machine() -> dict[str, str | int | float]:
     """Return this machine's CPU model, usable cores, memory in GiB, operating system and Python version."""
     return {
-        "cpu": _read_field(Path("/proc/cpuinfo"), "model name") or platform.processor() or "unknown",
+        "cpu": _read_cpu_model() or platform.processor() or "unknown",
         "cores": len(os.sched_getaffinity(0)),
         "memory_gib": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30, 1),
         "system": f"{platform.system()} {platform.release()}",
@@ -36,14 +37,10 @@ def format_machine(machine: Mapping[str, object]) -> str:
     return "{cpu}, {cores} cores, {memory_gib} GiB, {system}, Python {python}".format(**machine)
 
 
-def _read_field(path: Path, name: str) -> str:
-    if not path.exists():
-        return ""
-    for line in path.read_text().splitlines():
-        key, _, value = line.partition(":")
-        if key.strip() == name:
-            return value.strip()
-    return ""
+def _read_cpu_model() -> str:
+    path = Path("/proc/cpuinfo")
+    match = re.search(r"^model name\s*:(.*)", path.read_text(), re.MULTILINE) if path.exists() else None
+    return match[1].strip() if match else ""
 
 
 def read_resident_bytes(pid: int) -> int:
