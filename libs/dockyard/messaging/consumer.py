@@ -275,6 +275,7 @@ class Consumer:
         except Exception as error:
             if unit.connection.is_closed:
                 raise
+            unit.is_closed = True  # A task that outlives the handler must add nothing to what now commits.
             await self._defer(unit, deliveries, self._report_failure(deliveries, error))
 
     async def _apply_claimed(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
