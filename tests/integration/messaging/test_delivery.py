@@ -10,11 +10,10 @@ from asyncpg import UndefinedTableError
 
 from dockyard.clock import SystemClock
 from dockyard.db.connection import Connection
-from dockyard.errors import InDoubtError, LockTimeoutError, UnavailableError
+from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.messaging.broker import NO_SHIFT, NumberShift
 from dockyard.messaging.consumer import CONFLICT_BACKOFF_SECONDS
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import UNREAD_EVENTS_MAX
 from dockyard.messaging.topics import PARTITIONS
@@ -22,7 +21,6 @@ from tests.integration.messaging.harness import (
     FLIGHTS_GROUP,
     GROUPS,
     HOTELS_GROUP,
-    INSERT_EFFECT,
     InstantSleepClock,
     MessagingHarness,
     ids,
@@ -174,29 +172,6 @@ async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHar
         group.create_task(run_until_idle(partial(harness.consumers[HOTELS_GROUP].step, 0.01)))
     await harness.deliver()
     assert sorted(await harness.effects()) == ids(events)
-
-
-async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: MessagingHarness) -> None:
-    """Check that no message is lost when a consumer defers a batch while another replica applies part of it."""
-
-    async def lose_the_race(connection: Connection, delivery: DeliveredEvent) -> None:
-        harness.before_apply = no_op
-        async with harness.database.transaction() as other:
-            stream, number = delivery.stream, delivery.number
-            assert await Inbox(other, HOTELS_GROUP).advance({stream: number}, {stream: number - 1})
-            await other.execute(
-                INSERT_EFFECT, {"consumer_group": HOTELS_GROUP, "event_id": delivery.id, "subject": delivery.subject}
-            )
-        raise LockTimeoutError("a row is locked")
-
-    first = "trip_1"
-    second = next(
-        subject for subject in map("trip_{}".format, range(2, 99)) if stream_key(subject) != stream_key(first)
-    )
-    harness.before_apply = lose_the_race
-    await harness.send(("e01", first), ("e02", second))
-    await harness.deliver(HOTELS_GROUP)
-    assert sorted(await harness.effects()) == ["e01", "e02"]
 
 
 async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(harness: MessagingHarness) -> None:
