@@ -392,7 +392,10 @@ def _write_atomically(path: Path, text: str) -> Path:
         path.parent.mkdir(parents=True, exist_ok=True)
         temp_path = path.with_name(f".{path.name}.unfinished")
         temp_path.unlink(missing_ok=True)
-        temp_path.write_text(text)
+        with temp_path.open("w") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
         # World-readable, because containers run with their own user ids.
         temp_path.chmod(0o444)
         temp_path.replace(path)
