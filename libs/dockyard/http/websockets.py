@@ -28,6 +28,7 @@ from dockyard.request.memory_budget import (
 SLICE_BYTES = 256
 # How much a client may send beyond the largest message without the application receiving one, for example as pings.
 SPARE_BYTES = 1024 * 1024
+BAD_HANDSHAKE_RESPONSE = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
 _monotonic = SystemClock().monotonic
 
@@ -42,6 +43,7 @@ class MeteredWebSocket(asyncio.Protocol):
 
     Attributes:
         waiting_since: When the application last received a message.
+        has_session: True once the handshake has reached the application.
         closed: Set when the connection has closed.
     """
 
@@ -57,6 +59,7 @@ class MeteredWebSocket(asyncio.Protocol):
         self._parsed_bytes = 0
         self._is_write_paused = False
         self.waiting_since = _monotonic()
+        self.has_session = False
         self.closed = asyncio.Event()
 
     def finish_message(self, message: Message) -> None:
@@ -91,6 +94,8 @@ class MeteredWebSocket(asyncio.Protocol):
         """Count the data, and parse as much of it as the application is ready for."""
         self._unparsed += data
         self.parse()
+        if not self.has_session:  # The first data is the whole handshake, so the application's task runs first.
+            asyncio.get_running_loop().call_soon(self._refuse_without_session)
 
     def pause_writing(self) -> None:
         """Count the messages that the client has not read."""
@@ -111,6 +116,12 @@ class MeteredWebSocket(asyncio.Protocol):
         self._unparsed.clear()
         self._limiter.garbage.add(self._parsed_bytes if self._parsed_bytes > LARGE_REQUEST_BYTES else 0)
         self._uvicorn.connection_lost(exc)
+
+    def _refuse_without_session(self) -> None:
+        """Answer a handshake that uvicorn cannot parse, such as one with a body. It would keep the connection open."""
+        if not self.has_session and not self._transport.is_closing():
+            self._transport.write(BAD_HANDSHAKE_RESPONSE)
+            self._transport.close()
 
     def _report(self) -> None:
         if not self.closed.is_set():
@@ -166,6 +177,7 @@ class _Session:
         self._budget = budget
         self._timeout_seconds = timeout_seconds
         self._connection: MeteredWebSocket = scope["state"].pop(CONNECTION_KEY)
+        self._connection.has_session = True
         self._reservation = Reservation(budget, (scope.get("client") or ("",))[0])
         header_bytes = sum(len(name) + len(value) + HEADER_OVERHEAD_BYTES for name, value in scope["headers"])
         self._size = CONNECTION_OVERHEAD_BYTES + REQUEST_OVERHEAD_BYTES + header_bytes + len(scope["query_string"])

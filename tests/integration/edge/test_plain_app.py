@@ -393,6 +393,13 @@ async def test_one_caller_cannot_take_all_websockets(client: httpx.AsyncClient) 
         assert (await client.get("/albums/")).is_success
 
 
+@pytest.mark.parametrize("method", ["GET", "POST"])
+async def test_a_websocket_handshake_with_a_body_is_refused(client: httpx.AsyncClient, method: str) -> None:
+    headers = {"Connection": "upgrade", "Upgrade": "websocket"}
+    response = await client.request(method, "/chat", headers=headers, content=b"{}", timeout=WAIT_TIMEOUT_SECONDS)
+    assert (response.status_code, response.headers["connection"]) == (400, "close")
+
+
 async def test_a_message_that_never_ends_closes_its_websocket(client: httpx.AsyncClient) -> None:
     async with open_socket(client, "/chat", ADA) as socket:
         # Control frames between its fragments do not count towards its size.
