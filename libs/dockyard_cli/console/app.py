@@ -27,6 +27,8 @@ STATIC = Path(__file__).with_name("static")
 MEDIA_TYPES = {"console.css": "text/css", "console.js": "text/javascript", "logo.svg": "image/svg+xml"}
 # A form with 200 selected transactions, each with an id of the maximum length.
 BODY_BYTES_MAX = 256 * 1024
+# Pydantic's own message would show a regular expression.
+PLAIN_MESSAGES = {"string_pattern_mismatch": "the format is wrong"}
 TIMERS_MAX = 50
 TIMER_CHECK_INTERVAL_SECONDS, TIMER_CHECK_TIMEOUT_SECONDS = 10.0, 0.5
 
@@ -132,7 +134,8 @@ def _describe(error: Exception) -> tuple[int, str]:
         case DockyardError():
             return to_http_status(error), error.message
         case RequestValidationError():
-            return 400, "; ".join(f"{problem['loc'][-1]}: {problem['msg']}" for problem in error.errors())
+            problems = ((item["loc"][-1], PLAIN_MESSAGES.get(item["type"], item["msg"])) for item in error.errors())
+            return 400, "; ".join(f"{name}: {message}" for name, message in problems)
         case _:
             assert isinstance(error, HTTPException)
             return error.status_code, "there is no such page" if error.status_code == 404 else error.detail
