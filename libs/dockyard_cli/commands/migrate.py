@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from contextlib import redirect_stdout
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -52,7 +53,9 @@ def new(
         raise typer.Exit(result.returncode)
     # The path is the last line. The service's own code may have printed others.
     path = result.stdout.splitlines()[-1]
-    print_result({"service": service, "path": path}, as_json, lambda: f"wrote {path}; review it before you migrate")
+    is_empty = Path(path).read_text(encoding="utf-8").split()[-1] == "pass"
+    advice = "it is empty, because the models have not changed" if is_empty else "review it before you migrate"
+    print_result({"service": service, "path": path}, as_json, lambda: f"wrote {path}; {advice}")
 
 
 def merge(service: Annotated[str, typer.Argument(help="Name of the service.")], as_json: JsonOption = False) -> None:

@@ -90,7 +90,8 @@ def test_new_system_is_migrated_run_and_audited_beside_another(systems: list[Not
     assert "the message is empty" in run_cli("migrate", "new", "notes", " ", **first.environ).stderr
     created = run_cli("migrate", "new", "notes", "add notes", **first.environ)
     assert "no branches to merge" in run_cli("migrate", "merge", "notes", **first.environ).stdout
-    assert "v1_add_notes.py" in created.stdout, created.stderr
+    assert "v1_add_notes.py; review it" in created.stdout, created.stderr
+    assert "v2_again.py; it is empty" in run_cli("migrate", "new", "notes", "again", **first.environ).stdout
     shutil.copytree(first.main.with_name("migrations"), second.main.with_name("migrations"))
     # The second system also checks that a service's code does not see the user's token.
     second.main.write_text(f'{MAIN}\nimport os\nassert "DOCKYARD_TOKEN" not in os.environ\n')
