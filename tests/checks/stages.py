@@ -158,9 +158,10 @@ SLOW_STAGES = (
     ),
     Stage(
         "fuzz",
-        "Valid and invalid requests, generated from the REST and gRPC contracts",
+        "Requests generated from the REST and gRPC contracts, and generated handlers with group commit",
         f"DOCKYARD_FUZZ_EXAMPLES=${{DOCKYARD_FUZZ_EXAMPLES:-100}} DOCKYARD_FUZZ_CALLS=${{DOCKYARD_FUZZ_CALLS:-200}}"
-        f" {PYTEST} tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_fuzzing.py",
+        f" DOCKYARD_FUZZ_PROGRAMS=${{DOCKYARD_FUZZ_PROGRAMS:-2000}} {PYTEST} tests/e2e/test_openapi_conformance.py"
+        " tests/e2e/test_grpc_fuzzing.py tests/integration/handlers/test_serial_equivalence.py",
         timeout_minutes=60,
     ),
     Stage(

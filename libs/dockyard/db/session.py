@@ -7,7 +7,7 @@ from typing import Any, cast
 
 from sqlalchemy import BigInteger, Boolean, Column, Date, DateTime, Integer, Select, SmallInteger, String, Text, event
 from sqlalchemy.orm import Mapper, ORMExecuteState, Session, attributes, object_mapper
-from sqlalchemy.sql.expression import UpdateBase
+from sqlalchemy.sql.expression import ClauseElement, SQLColumnExpression, UpdateBase
 from sqlalchemy.sql.selectable import ForUpdateArg
 
 # An execution option that marks a statement as one that writes nothing.
@@ -22,6 +22,7 @@ EXACT_TYPES: dict[type, type] = {
 }
 # A handler can change these in place, which the session does not notice.
 MUTABLE_TYPES = (dict, list, set, bytearray)
+SQL_EXPRESSION_TYPES = (ClauseElement, SQLColumnExpression)
 
 
 class HandlerSession(Session):
@@ -35,15 +36,15 @@ class HandlerSession(Session):
         is_flushing: True during a flush.
         has_changes: True if the current invocation has added, changed or deleted an object.
         has_queried: True if the current invocation has run an ORM query, which may have returned any loaded object.
-        has_read_outdated: True if the current invocation may have read an object whose row its own SQL has changed. A
-            session of its own might not have had that object, and would have loaded it.
+        needs_own_transaction: True if sharing may have changed the current invocation's result. Either it has read
+            objects whose rows its own SQL may have changed, or its SQL expression would miss an unflushed change.
         needs_reload: True if the next invocation needs a new session.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.is_shared = self.is_flushing = self.has_changes = self.has_queried = self.needs_reload = False
-        self.has_read_outdated = self._is_outdated = False
+        self.needs_own_transaction = self._is_outdated = False
         # By the id of each object that earlier invocations have left unflushed, its attributes at the end of the last
         # invocation.
         self._unflushed: dict[int, dict[str, Any]] = {}
@@ -71,13 +72,13 @@ class HandlerSession(Session):
 
     def note_read(self) -> None:
         """Record that the current invocation asks for objects, and may get loaded ones."""
-        self.has_read_outdated |= self._is_outdated
+        self.needs_own_transaction |= self._is_outdated
 
     def get(self, *args: Any, **kwargs: Any) -> Any:
         """Return an object by its primary key, with the values that a new session would read."""
         self.note_read()
         instance = super().get(*args, **kwargs)
-        if id(instance) in self._stale:
+        if id(instance) in self._stale or (instance is not None and instance in self.deleted):
             self.flush()
             instance = super().get(*args, **kwargs)
         if self.is_shared and instance is not None:
@@ -140,6 +141,7 @@ class HandlerSession(Session):
         super().expunge_all()
 
     def _note_changes(self) -> None:
+        has_earlier_changes = bool(self._unflushed)
         if self.deleted:
             self.has_changes = self.needs_reload = True
         for instance in (*self.new, *self.dirty):
@@ -150,6 +152,10 @@ class HandlerSession(Session):
                 self.needs_reload = self.needs_reload or not _is_self_contained(instance)
                 if _has_mutable_value(instance) or not _has_exact_changes(instance):
                     self._stale_after_invocation[id(instance)] = instance
+                    # The flush evaluates an expression, and must then see all earlier changes and no later one.
+                    if any(isinstance(value, SQL_EXPRESSION_TYPES) for value in values.values()):
+                        self.needs_reload = True
+                        self.needs_own_transaction |= has_earlier_changes
 
     def _note_use(self, instance: object) -> None:
         if _has_mutable_value(instance):
@@ -171,7 +177,7 @@ def _prepare_query(state: ORMExecuteState) -> None:
         if not isinstance(query, UpdateBase):
             session.note_read()
         elif query.exported_columns:  # A write with RETURNING.
-            session.has_read_outdated |= bool(session.new or session.identity_map)
+            session.needs_own_transaction |= bool(session.new or session.identity_map)
     if isinstance(query, Select):
         is_locking = any(isinstance(part, ForUpdateArg) for part in query.get_children())
         state.update_execution_options(**{IS_QUERY: state.is_orm_statement})

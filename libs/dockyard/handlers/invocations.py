@@ -119,8 +119,8 @@ class _InvocationSequence:
             del unit.callbacks[callbacks:]
             return error, session.needs_reload
         session.end_invocation()
-        if session.has_read_outdated:
-            raise GroupFailedError(f"{invocation.name} read objects after its own SQL")
+        if session.needs_own_transaction:
+            raise GroupFailedError(f"{invocation.name} mixes SQL with objects that its group shares")
         return result, session.needs_reload or connection.raw_statement_count != statements
 
     async def _load(self, part: slice) -> None:

@@ -1,9 +1,10 @@
 """A property test: generated ORM handlers give the same results and rows with group commit as one at a time."""
 
 import asyncio
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
@@ -95,19 +96,22 @@ async def on_row(tx: Transaction, operation: str, key: int) -> int | None:
 WRITES = ["raw update", "raw delete", "bulk update", "upsert"]
 TABLE_OPERATIONS = [*WRITES, "query", "raw read", "sum", "flush", "reject", "raise"]
 ROW_OPERATIONS = ["get", "lock", "add", "take", "delete", "increment", "refresh", "reject if odd"]
+EXPRESSIONS = {"expression": Counter.n + 1, "subquery": text("(SELECT sum(n) FROM counters)")}
 KEYS = st.integers(0, 2)
 # Rejections and raw SQL end a group's sharing, so most operations are the others.
 STEPS = st.tuples(st.sampled_from(ROW_OPERATIONS * 3 + TABLE_OPERATIONS), KEYS)
-LAST_STEPS = st.lists(st.tuples(st.just("expression"), KEYS), max_size=1)
+LAST_STEPS = st.lists(st.tuples(st.sampled_from(list(EXPRESSIONS)), KEYS), max_size=1)
 PROGRAMS = st.builds(lambda steps, last: Program(steps + last), st.lists(STEPS, max_size=3), LAST_STEPS)
 
 
 async def interpret(tx: Transaction, program: Program) -> Seen:
     values: list[int | None] = []
     for operation, key in program.steps:
-        if operation == "expression":
+        if operation in EXPRESSIONS:
+            if operation == "subquery" and values:  # SQLAlchemy does not order it among the handler's own changes.
+                await tx.session.flush()
             if row := await tx.session.get(Counter, key):
-                row.n = Counter.n + 1
+                row.n = cast(Any, EXPRESSIONS[operation])
         else:
             values.append(await (on_table if operation in TABLE_OPERATIONS else on_row)(tx, operation, key))
     return Seen(values)
@@ -139,7 +143,11 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
             final_rows = list(await session.execute(text("SELECT * FROM counters ORDER BY id")))
         return [describe(item) if isinstance(item, Exception) else item for item in outcomes], final_rows
 
-    @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
+    @settings(
+        max_examples=int(os.environ.get("DOCKYARD_FUZZ_PROGRAMS", "60")),
+        deadline=None,
+        suppress_health_check=list(HealthCheck),
+    )
     @given(st.lists(PROGRAMS, min_size=2, max_size=5))
     @example([Program([("take", 0)])] * 5)
     @example([Program([("expression", 0)])] * 5)
@@ -152,6 +160,10 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
     @example([Program([("get", 0)]), Program([("get", 1), ("raw delete", 0), ("take", 0)])])
     @example([Program([("get", 0)]), Program([("get", 1), ("raw update", 0), ("query", 0)])])
     @example([Program([("get", 0)]), Program([("get", 1), ("upsert", 0)])])
+    @example([Program([("increment", 0)]), Program([("expression", 0)])])
+    @example([Program([("increment", 1)]), Program([("subquery", 0)])])
+    @example([Program([("subquery", 1)]), Program([("increment", 0)])])
+    @example([Program([("take", 0), ("get", 1), ("get", 0)]), Program([("get", 1)])])
     def check(programs: list[Program]) -> None:
         one_at_a_time, in_a_group = (
             asyncio.run_coroutine_threadsafe(run(programs, is_grouped=is_grouped), loop).result()
