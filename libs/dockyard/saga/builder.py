@@ -157,12 +157,15 @@ class IdempotentStep(SagaStep[ResultT], Generic[InputT, ResultT]):
 class WaitStep(SagaStep[SignalT]):
     """A saga step that waits for a signal. Pass it to `Coordinator.signal`. See `Saga.wait`."""
 
+    def _encode(self, signal: SignalT) -> Any:
+        return self._step.result_codec.to_json(signal)
+
 
 def encode_signal(wait: WaitStep[SignalT], signal: SignalT) -> Any:
     """Return a signal as built-in types. Raises `TypeError` unless it fits `wait`, the result of `Saga.wait`."""
     if not isinstance(wait, WaitStep):
         raise TypeError(f"a signal needs the step that `saga.wait(...)` has returned, not a {type(wait).__name__}")
-    return wait._step.result_codec.to_json(signal)
+    return wait._encode(signal)
 
 
 class ForEachStep(SagaStep[dict[str, ResultT]]):
