@@ -256,6 +256,7 @@ async def test_unread_events_in_the_broker_are_bounded_per_stream(
 
 async def test_relay_and_consumer_survive_killed_connections(harness: MessagingHarness) -> None:
     relay, consumer = harness.new_relay(SystemClock()), harness.new_consumer(HOTELS_GROUP, SystemClock())
+    await consumer.step(0)  # Events that a consumer finds at its start go to a job, and no job runs here.
     async with asyncio.TaskGroup() as group:
         loops = [group.create_task(relay.run()), group.create_task(consumer.run())]
         for after in range(10):
