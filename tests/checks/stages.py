@@ -229,7 +229,7 @@ SLOW_STAGES = (
     Stage(
         "drills",
         "Every drill with its control group, in its shortest form, and `dockyard up --ha`",
-        f"{INSTALL_CLUSTERS} && {PYTEST} --verbose tests/e2e/drill_checks.py tests/e2e/high_availability_checks.py",
+        f"{INSTALL_CLUSTERS} && {PYTEST} --verbose -rA tests/e2e/drill_checks.py tests/e2e/high_availability_checks.py",
         timeout_minutes=120,
     ),
     Stage(

@@ -29,4 +29,5 @@ def test_drill_passes(name: str) -> None:
 
     result = subprocess.run(arguments, capture_output=True, text=True, timeout=DRILL_TIMEOUT_SECONDS, check=False)
 
-    assert result.returncode == 0, result.stdout + result.stderr
+    print(result.stdout)  # The log of the stage then has the figures, including those of missed budgets.
+    assert result.returncode == 0, result.stderr
