@@ -54,7 +54,8 @@ class HandlerSession(Session):
 
     def begin_invocation(self) -> None:
         """Start to track the next invocation of a group."""
-        self.is_shared, self.has_changes, self.has_queried = True, False, False
+        self.is_shared = True
+        self.has_changes = self.has_queried = self._is_outdated = False
 
     def end_invocation(self) -> None:
         """Update `has_changes` and `needs_reload`, and hide what the invocation has left stale from the next one."""

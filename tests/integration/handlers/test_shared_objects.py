@@ -27,6 +27,7 @@ SEED_SQL = (
     "INSERT INTO halls VALUES (1, '[]')",
     "INSERT INTO tills VALUES (1, 0)",
     "INSERT INTO posters VALUES (1, 0, 1)",
+    "ALTER TABLE tills ADD FOREIGN KEY (id) REFERENCES shows ON DELETE CASCADE",
 )
 
 
@@ -124,12 +125,18 @@ async def check_a_version(session: AsyncSession) -> None:
     poster.n += 1
 
 
+async def delete_with_a_cascade(session: AsyncSession) -> None:
+    reject_if(await session.get(Till, 1) is None)
+    if show := await session.get(Show, 1):
+        await session.delete(show)
+
+
 async def write_in_a_query_and_reject(session: AsyncSession) -> None:
     changed = aliased(Show, update(Show).values(sold=Show.sold + 1).returning(Show).cte())
     reject_if((await session.scalars(select(changed.sold))).one() > 2)
 
 
-@pytest.mark.sweep_except("change_json_and_reject", "round_a_price", "check_a_version")
+@pytest.mark.sweep_except("change_json_and_reject", "round_a_price", "check_a_version", "delete_with_a_cascade")
 @pytest.mark.parametrize(
     "work",
     [
@@ -140,6 +147,7 @@ async def write_in_a_query_and_reject(session: AsyncSession) -> None:
         read_a_cached_property,
         read_a_computed_column,
         check_a_version,
+        delete_with_a_cascade,
         write_in_a_query_and_reject,
     ],
 )

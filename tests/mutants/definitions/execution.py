@@ -5,6 +5,7 @@ from tests.mutants.mutant import Mutant
 ISOLATION = "tests/integration/handlers/test_handler_isolation.py"
 STRAIGHT_PATH = "tests/integration/handlers/test_straight_path.py"
 QUEUES = "tests/integration/handlers/test_queues.py"
+SHARED_OBJECTS = "tests/integration/handlers/test_shared_objects.py"
 EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
 
 MUTANTS = (
@@ -50,6 +51,20 @@ MUTANTS = (
         "libs/dockyard/db/session.py",
         "self.has_changes = self.needs_reload = True",
         "self.has_changes = True",
+        (f"{SHARED_OBJECTS}::test_five_invocations_end_the_same_in_a_group_as_alone[delete_with_a_cascade]",),
+    ),
+    Mutant(
+        "an invocation reads its group's objects after its own SQL",
+        "libs/dockyard/db/session.py",
+        "self.needs_own_transaction |= self._is_outdated",
+        "pass",
+        (EQUIVALENCE,),
+    ),
+    Mutant(
+        "an SQL expression replaces an earlier invocation's change",
+        "libs/dockyard/db/session.py",
+        "self.needs_own_transaction |= has_earlier_changes",
+        "pass",
         (EQUIVALENCE,),
     ),
     Mutant(
