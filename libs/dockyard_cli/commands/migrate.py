@@ -53,7 +53,7 @@ def new(
         raise typer.Exit(result.returncode)
     # The path is the last line. The service's own code may have printed others.
     path = result.stdout.splitlines()[-1]
-    is_empty = Path(path).read_text(encoding="utf-8").split()[-1] == "pass"
+    is_empty = "\n    pass\n" in Path(path).read_text(encoding="utf-8")
     advice = "it is empty, because the models have not changed" if is_empty else "review it before you migrate"
     print_result({"service": service, "path": path}, as_json, lambda: f"wrote {path}; {advice}")
 
