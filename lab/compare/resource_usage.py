@@ -4,7 +4,6 @@ Every counter is exact when it is read. PostgreSQL's commit statistics can lag b
 counted by the transaction ids that the server has assigned.
 """
 
-import operator
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,7 +12,6 @@ from redis.asyncio import Redis
 
 from dockyard.telemetry import names
 from lab.database import Connection
-from lab.load.arithmetic import combine
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.runner import LocalRunner
 
@@ -42,10 +40,22 @@ class PlatformResourceUsage:
     loopback_bytes: int = 0
 
     def __add__(self, other: "PlatformResourceUsage") -> "PlatformResourceUsage":
-        return combine(operator.add, self, other)
+        return self._combine(other, 1)
 
     def __sub__(self, earlier: "PlatformResourceUsage") -> "PlatformResourceUsage":
-        return combine(operator.sub, self, earlier)
+        return self._combine(earlier, -1)
+
+    def _combine(self, other: "PlatformResourceUsage", sign: int) -> "PlatformResourceUsage":
+        processes = dict.fromkeys([*self.cpu_seconds, *other.cpu_seconds])
+        return PlatformResourceUsage(
+            {name: self.cpu_seconds.get(name, 0.0) + sign * other.cpu_seconds.get(name, 0.0) for name in processes},
+            self.transactions + sign * other.transactions,
+            self.wal_bytes + sign * other.wal_bytes,
+            self.messages + sign * other.messages,
+            self.redis_bytes + sign * other.redis_bytes,
+            self.grpc_calls + sign * other.grpc_calls,
+            self.loopback_bytes + sign * other.loopback_bytes,
+        )
 
 
 async def read_usage(runner: LocalRunner, database: Connection, redis: Redis) -> PlatformResourceUsage:

@@ -1,12 +1,11 @@
 """Benchmark measurements of a platform under load: throughput, latency, CPU by process and database usage."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any
 
 from dockyard_cli import PlatformEndpoints
 from dockyard_cli.local.platform import LocalPlatform
-from lab.load.arithmetic import combine
 from lab.load.closed_loop import LoadResults
 from lab.load.database_usage import CommitAndStatementCounts, count_commits_before_response, fetch_database_usage
 from lab.load.machine import describe_machine
@@ -42,7 +41,7 @@ class BenchmarkMetrics:
     @property
     def total_database_usage(self) -> CommitAndStatementCounts:
         """The commits and statements per order, summed over all services."""
-        return sum_usage(self.databases_per_order.values())
+        return sum(self.databases_per_order.values(), CommitAndStatementCounts())
 
     def to_dict(self) -> dict[str, Any]:
         """Return the benchmark metrics as a shallow dictionary, for passing to the constructor of a subclass."""
@@ -70,7 +69,8 @@ class Benchmark:
         before, started_at = await fetch_database_usage(self.runner.admin_urls), self._clock.monotonic()
         await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
         after = await fetch_database_usage(self.runner.admin_urls)
-        return sum_usage(compute_usage_rates(after, before, self._clock.monotonic() - started_at).values())
+        rates = compute_usage_rates(after, before, self._clock.monotonic() - started_at)
+        return sum(rates.values(), CommitAndStatementCounts())
 
     async def run_load(self, concurrency: int, lines: OrderSize, seconds: float) -> LoadResults:
         """Keep `concurrency` orders in flight for `seconds`."""
@@ -126,13 +126,9 @@ class Benchmark:
 
 def compute_usage_rates(
     after: Mapping[str, CommitAndStatementCounts], before: Mapping[str, CommitAndStatementCounts], divisor: float
-) -> Mapping[str, CommitAndStatementCounts]:
+) -> dict[str, CommitAndStatementCounts]:
     """Return each process's database usage between two readings, divided by a number of orders or seconds."""
-    return combine(lambda later, earlier: round((later - earlier) / divisor, 2), after, before)
-
-
-def sum_usage(usages: Iterable[CommitAndStatementCounts]) -> CommitAndStatementCounts:
-    return combine(lambda *counts: round(sum(counts), 2), CommitAndStatementCounts(), *usages)
+    return {name: usage.rate_since(before[name], divisor) for name, usage in after.items()}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

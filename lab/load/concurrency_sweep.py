@@ -4,11 +4,10 @@ Interleaving spreads background load on the machine over all levels.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, replace
 from statistics import median
-from typing import TypeVar
+from typing import Any, TypeVar, cast
 
-from lab.load.arithmetic import combine
 from lab.load.benchmark import Benchmark, BenchmarkMetrics
 from lab.load.database_usage import CommitAndStatementCounts
 from lab.load.machine import describe_machine
@@ -121,4 +120,13 @@ def recursive_median(values: Sequence[T]) -> T:
 
     A key that is missing from a mapping counts as 0.
     """
-    return combine(lambda *numbers: round(median(numbers), 3), *values)
+    first: Any = values[0]
+    if isinstance(first, int | float):
+        return cast(T, round(median(cast(Sequence[float], values)), 3))
+    if isinstance(first, Mapping):
+        keys = dict.fromkeys(key for item in cast(Sequence[Mapping[str, Any]], values) for key in item)
+        return cast(T, {key: recursive_median([item.get(key, 0) for item in cast(Any, values)]) for key in keys})
+    names = [item.name for item in fields(first)]
+    return cast(
+        T, replace(first, **{name: recursive_median([getattr(item, name) for item in values]) for name in names})
+    )

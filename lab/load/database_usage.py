@@ -34,6 +34,19 @@ class CommitAndStatementCounts:
     commits: float = 0.0
     statements: float = 0.0
 
+    def __add__(self, other: "CommitAndStatementCounts") -> "CommitAndStatementCounts":
+        return CommitAndStatementCounts(
+            round(self.commits + other.commits, 2),
+            round(self.statements + other.statements, 2),
+        )
+
+    def rate_since(self, earlier: "CommitAndStatementCounts", divisor: float) -> "CommitAndStatementCounts":
+        """Return the database usage since an earlier reading, divided by a number of orders or seconds."""
+        return CommitAndStatementCounts(
+            round((self.commits - earlier.commits) / divisor, 2),
+            round((self.statements - earlier.statements) / divisor, 2),
+        )
+
 
 async def fetch_database_usage(admin_urls: Mapping[str, str]) -> Mapping[str, CommitAndStatementCounts]:
     """Fetch the number of commits and statements that each service process has run since it started.
