@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from functools import partialmethod
 from typing import Any, Self
 
 import grpc
@@ -42,18 +41,27 @@ class ReloadingTlsChannel:
         """Return the connectivity of the channel with the current certificates."""
         return self._current_channel().get_state(try_to_connect)
 
-    def _multi_callable(self, kind: str, *args: Any, **kwargs: Any) -> MultiCallable:
-        """Return a callable that makes a gRPC call of one kind with the certificates that are current at that time."""
+    def unary_unary(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a unary gRPC call with the current certificates."""
+        return self._multi_callable("unary_unary", args, kwargs)
 
+    def unary_stream(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a server-streaming gRPC call with the current certificates."""
+        return self._multi_callable("unary_stream", args, kwargs)
+
+    def stream_unary(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a client-streaming gRPC call with the current certificates."""
+        return self._multi_callable("stream_unary", args, kwargs)
+
+    def stream_stream(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a bidirectional streaming gRPC call with the current certificates."""
+        return self._multi_callable("stream_stream", args, kwargs)
+
+    def _multi_callable(self, kind: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> MultiCallable:
         def call(*request: Any, **options: Any) -> Any:
             return getattr(self._current_channel(), kind)(*args, **kwargs)(*request, **options)
 
         return call
-
-    unary_unary = partialmethod(_multi_callable, "unary_unary")
-    unary_stream = partialmethod(_multi_callable, "unary_stream")
-    stream_unary = partialmethod(_multi_callable, "stream_unary")
-    stream_stream = partialmethod(_multi_callable, "stream_stream")
 
     async def close(self) -> None:
         """Close the current gRPC channel and any replaced channels that are still open."""
