@@ -9,10 +9,11 @@ import pytest
 from asyncpg import UndefinedTableError
 
 from dockyard.clock import SystemClock
+from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.messaging.broker import NO_SHIFT, NumberShift
-from dockyard.messaging.consumer import CONFLICT_BACKOFF_SECONDS
+from dockyard.messaging.consumer import CONFLICT_BACKOFF_SECONDS, Consumer
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import UNREAD_EVENTS_MAX
@@ -21,6 +22,7 @@ from tests.integration.messaging.harness import (
     FLIGHTS_GROUP,
     GROUPS,
     HOTELS_GROUP,
+    TOPIC,
     InstantSleepClock,
     MessagingHarness,
     ids,
@@ -214,6 +216,22 @@ async def test_the_error_of_a_batch_is_not_copied_to_other_subjects(harness: Mes
     await harness.consumers[HOTELS_GROUP].step(0.01)
     errors = [error for (error,) in await harness.rows("SELECT error FROM dockyard.jobs WHERE key <> 'ada'")]
     assert errors and not any("of-ada" in error for error in errors)
+
+
+async def test_a_failed_batch_accepts_no_more_writes(harness: MessagingHarness) -> None:
+    """A task that outlives the handler could otherwise write to the transaction that defers the batch."""
+    units: list[UnitOfWork] = []
+
+    async def fail(unit: UnitOfWork, deliveries: object) -> None:
+        units.append(unit)
+        raise ValueError("cannot process")
+
+    consumer = Consumer(harness.context, harness.broker, TOPIC, "hotels", fail, harness.clock)
+    await consumer.step(0)
+    await harness.send(*numbered_events(2))
+    await harness.publish()
+    await consumer.step(0.01)
+    assert [unit.is_closed for unit in units] == [True]
 
 
 async def test_a_new_consumer_resumes_after_a_crash_mid_batch(harness: MessagingHarness) -> None:

@@ -142,10 +142,9 @@ def test_overriding_a_managed_variable_is_rejected() -> None:
 
 
 def test_ready_timeout_scales_with_the_process_count(tmp_path: Path) -> None:
+    order, home = SHOP.services["order"], PlatformHomeDirectory(tmp_path)
     specs = []
     for count in (PROCESSES_PER_READY_TIMEOUT, 2 * PROCESSES_PER_READY_TIMEOUT):
         options = PlatformOptions(services=("order",), replicas={"order": count}, system=SHOP)
-        specs.append(
-            service_spec("order", SHOP.services["order"], PlatformHomeDirectory(tmp_path), options, dict, bool)
-        )
+        specs.append(service_spec("order", order, home, options, environ=dict, should_fork=lambda: False))
     assert [spec.ready_timeout_seconds for spec in specs] == [READY_TIMEOUT_SECONDS, 2 * READY_TIMEOUT_SECONDS]
