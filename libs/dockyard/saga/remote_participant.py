@@ -34,7 +34,7 @@ MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.it
 
 
 class CommandTransport(Protocol):
-    """The interface that delivers commands to one participant."""
+    """The interface that delivers commands to one participant. `CommandBatcher` implements it for another process."""
 
     async def execute(self, command: participant_pb2.Command, deadline: Deadline) -> bytes:
         """Deliver a command, and return its encoded result. It is not sent after its deadline.

@@ -134,7 +134,7 @@ class ActivityAttempt(msgspec.Struct, frozen=True):
 
 
 class SagaParticipant(Protocol):
-    """The interface through which a saga sends commands to a local or remote service."""
+    """The interface through which a saga sends commands to a service. `RemoteParticipant` implements it for actions."""
 
     async def execute(self, activity: Any, attempt: ActivityAttempt, /) -> Any:
         """Execute an `Activity` that names this participant idempotently, and return a JSON-serialisable result.
