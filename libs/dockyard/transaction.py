@@ -9,7 +9,7 @@ from typing import Any, TypeVar, cast
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.context.unit_of_work import TRANSACTION_ENDED, UnitOfWork
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate
@@ -84,9 +84,10 @@ class Transaction:
 
     @property
     def cache(self) -> dict[Hashable, Any]:
-        """A dictionary that all invocations of a group share, for example for rows that one of them has locked.
+        """A dictionary that all invocations of a group share, for example for values that one of them has read.
 
-        It lasts until the transaction ends, or until the writes of an invocation are rolled back. See `group_commit`.
+        It lasts until the transaction ends, or until the writes of an invocation are rolled back. A session may end
+        earlier, so keep ORM objects in `session.info`. See `group_commit`.
         """
         cache: dict[Hashable, Any] = self.unit.cache.setdefault(Transaction, {})
         return cache
@@ -197,6 +198,8 @@ class Transaction:
 
     def after_commit(self, callback: Callable[[], object]) -> None:
         """Call `callback` once the transaction has committed. A crash can prevent that, so use it for hints."""
+        if self.unit.is_closed:
+            raise RuntimeError(TRANSACTION_ENDED)
         self.unit.after_commit(callback)
 
     def start_saga(self, saga: Any, start: Callable[[], None]) -> None:

@@ -16,6 +16,8 @@ T = TypeVar("T")
 # Writes all items that were deferred to it with as few statements as possible. It may defer items to other writers.
 Writer = Callable[["UnitOfWork", list[T]], Awaitable[None]]
 
+TRANSACTION_ENDED = "this transaction has ended: use `tx` only inside its handler or `async with` block"
+
 log = get_logger(__name__)
 
 
@@ -49,7 +51,7 @@ class UnitOfWork:
     def defer(self, writer: Writer[T], item: T) -> None:
         """Buffer an item. The next `flush` passes all items of one writer to it together, in order."""
         if self.is_closed:
-            raise RuntimeError("this transaction has ended: use `tx` only inside its handler or `async with` block")
+            raise RuntimeError(TRANSACTION_ENDED)
         self._deferred.setdefault(writer, []).append(item)
         self.deferred_count += 1
 

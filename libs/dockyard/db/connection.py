@@ -10,12 +10,13 @@ import asyncpg
 from sqlalchemy import TextClause, event, exc
 from sqlalchemy.engine import ExecutionContext, RootTransaction
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
+from sqlalchemy.orm import Session
 
 from dockyard.clock import SystemClock
 from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
-from dockyard.db.session import IS_QUERY, HandlerSession
+from dockyard.db.session import IS_QUERY, RETURNS_OBJECTS, HandlerSession
 from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import InDoubtError
 from dockyard.telemetry import metrics
@@ -70,6 +71,7 @@ class Connection:
         self._transaction: RootTransaction | None = None
         self._savepoint: AsyncTransaction | None = None
         self._session: AsyncSession | None = None
+        self._ended_sessions: list[Session] = []
         self._is_streaming = self._is_interrupted = False
         self._prepare_as = ""
         self._used_at = _monotonic()
@@ -112,6 +114,8 @@ class Connection:
     async def end_session(self) -> None:
         """Flush the session. The next use of `session` gets a new one, which has no objects."""
         await self._flush()
+        if self._session is not None:
+            self._ended_sessions.append(self._session.sync_session)
         self._session = None
 
     async def reset_settings(self) -> None:
@@ -201,7 +205,7 @@ class Connection:
             async with self._pooled.begin_nested() as self._savepoint:
                 try:
                     yield
-                    await self._flush()
+                    await self.end_session()
                 except BaseException as error:
                     if self.is_closed or not isinstance(error, Exception):
                         await self.terminate()
@@ -238,8 +242,14 @@ class Connection:
 
         Raises:
             InDoubtError: If the connection was lost after the commit may have been sent.
+            RuntimeError: If an object was changed after the end of its session, so that the change would be lost.
         """
         await self._flush()
+        if any(session.dirty or session.new for session in self._ended_sessions):
+            raise RuntimeError(
+                "an object was changed after its handler's session had ended; to share ORM objects between"
+                " invocations, keep them in `tx.session.info`"
+            )
         self.guard.raise_refusal()
         self._refuse_statements()
         if not self._has_begun:
@@ -372,6 +382,8 @@ class Connection:
             # A common table expression may write.
             if not context.execution_options.get(IS_QUERY) or statement.startswith("WITH"):
                 self._note_raw_statement()
+            if context.execution_options.get(RETURNS_OBJECTS):
+                self.handler_session.note_read()
         if context.execution_options.get("stream_results") and not self._is_streaming:
             self._is_streaming = True
             connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)

@@ -1,17 +1,23 @@
 """The ORM session that handlers get, which can also tell what one invocation in a group changed. See ADR 18."""
 
 from collections.abc import Sequence
-from datetime import date, datetime, timedelta
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
 from functools import cache
+from types import NoneType
 from typing import Any, cast
+from uuid import UUID
 
 from sqlalchemy import BigInteger, Boolean, Column, Date, DateTime, Integer, Select, SmallInteger, String, Text, event
-from sqlalchemy.orm import Mapper, ORMExecuteState, Session, attributes, object_mapper
+from sqlalchemy.orm import InstanceState, Mapper, ORMExecuteState, Session, attributes, class_mapper, object_mapper
 from sqlalchemy.sql.expression import ClauseElement, SQLColumnExpression, UpdateBase
 from sqlalchemy.sql.selectable import ForUpdateArg
 
 # An execution option that marks a statement as one that writes nothing.
 IS_QUERY = "dockyard_is_query"
+# An execution option that marks a statement of a group as one that may return objects that are already loaded.
+RETURNS_OBJECTS = "dockyard_returns_objects"
 # By column type, the Python type whose values PostgreSQL returns unchanged. Others may be rounded or converted.
 EXACT_TYPES: dict[type, type] = {
     **dict.fromkeys((SmallInteger, Integer, BigInteger), int),
@@ -20,16 +26,20 @@ EXACT_TYPES: dict[type, type] = {
     Date: date,
     DateTime: datetime,
 }
-# A handler can change these in place, which the session does not notice.
-MUTABLE_TYPES = (dict, list, set, bytearray)
+# A handler may change any other value in place, which the session does not notice. Every object has an `InstanceState`.
+IMMUTABLE_TYPES = (str, int, NoneType, InstanceState, date, float, bytes, Decimal, time, timedelta, UUID, Enum)
+FLUSH_EVENTS = ("before_insert", "after_insert", "before_update", "after_update")
 SQL_EXPRESSION_TYPES = (ClauseElement, SQLColumnExpression)
 
 
 class HandlerSession(Session):
     """A session in a transaction that it does not own. A group's invocations use it in turn, and share its flushes.
 
-    An invocation gets an object as an earlier invocation has left it only if the database would return the same values.
-    Any other object is stale: it is flushed and loaded again first.
+    Only plain objects are shared: their attributes are the columns of one row, and a flush runs no application code for
+    them. After any other object, the next invocation gets a new session.
+
+    An invocation gets a plain object as an earlier invocation has left it only if the database would return the same
+    values. Otherwise the object is stale: it is flushed and loaded again first.
 
     Attributes:
         is_shared: True if the session tracks the changes of each invocation.
@@ -54,6 +64,9 @@ class HandlerSession(Session):
 
     def begin_invocation(self) -> None:
         """Start to track the next invocation of a group."""
+        if not self.is_shared:
+            prefetched = {type(instance) for instance in self.identity_map.values()}
+            self.needs_reload = bool(self.dispatch.before_flush) or not all(map(_is_plain_class, prefetched))
         self.is_shared = True
         self.has_changes = self.has_queried = self._is_outdated = False
 
@@ -63,9 +76,10 @@ class HandlerSession(Session):
         if self.has_queried:
             for instance in self.identity_map.values():
                 self._note_use(instance)
-        self._stale |= self._stale_after_invocation
-        self._stale_after_invocation = {}
-        self._expire_stale()
+        if not self.needs_reload:  # An expiry would cascade through relationships, and discard unflushed changes.
+            self._stale |= self._stale_after_invocation
+            self._stale_after_invocation = {}
+            self._expire_stale()
 
     def note_raw_statement(self) -> None:
         """Record that the current invocation runs SQL that may change the rows of loaded objects."""
@@ -150,8 +164,8 @@ class HandlerSession(Session):
             if self._unflushed.get(id(instance)) != values:
                 self._unflushed[id(instance)] = dict(values)
                 self.has_changes = True
-                self.needs_reload = self.needs_reload or not _is_self_contained(instance)
-                if _has_mutable_value(instance) or not _has_exact_changes(instance):
+                self._note_use(instance)
+                if not _has_exact_changes(instance):
                     self._stale_after_invocation[id(instance)] = instance
                     # The flush evaluates an expression, and must then see all earlier changes and no later one.
                     if any(isinstance(value, SQL_EXPRESSION_TYPES) for value in values.values()):
@@ -159,7 +173,10 @@ class HandlerSession(Session):
                         self.needs_own_transaction |= has_earlier_changes
 
     def _note_use(self, instance: object) -> None:
-        if _has_mutable_value(instance):
+        values, model = vars(instance), type(instance)
+        if not _is_plain_class(model) or not values.keys() <= _mapped_names(model):
+            self.needs_reload = True
+        elif not all(map(_is_immutable, set(map(type, values.values())))):
             self._stale_after_invocation[id(instance)] = instance
 
     def _expire_stale(self) -> None:
@@ -174,11 +191,8 @@ def _prepare_query(state: ORMExecuteState) -> None:
     """Mark ORM queries, and make a locking one overwrite loaded objects, which may have changed before the lock."""
     query, session = state.statement, cast(HandlerSession, state.session)
     session.has_queried = True
-    if session.is_shared and state.is_orm_statement:
-        if not isinstance(query, UpdateBase):
-            session.note_read()
-        elif query.exported_columns:  # A write with RETURNING.
-            session.needs_own_transaction |= bool(session.new or session.identity_map)
+    if session.is_shared and state.is_orm_statement and (not isinstance(query, UpdateBase) or query.exported_columns):
+        state.update_execution_options(**{RETURNS_OBJECTS: True})
     if isinstance(query, Select):
         is_locking = any(isinstance(part, ForUpdateArg) for part in query.get_children())
         state.update_execution_options(**{IS_QUERY: state.is_orm_statement})
@@ -186,15 +200,18 @@ def _prepare_query(state: ORMExecuteState) -> None:
             state.update_execution_options(populate_existing=True)
 
 
-def _has_mutable_value(instance: object) -> bool:
-    return any(isinstance(value, MUTABLE_TYPES) for value in vars(instance).values())
+@cache
+def _is_immutable(value_type: type) -> bool:
+    return issubclass(value_type, IMMUTABLE_TYPES)
 
 
 def _has_exact_changes(instance: object) -> bool:
     """Return whether the database would return a changed object's attributes exactly as they are."""
     mapper, values, state = object_mapper(instance), vars(instance), attributes.instance_state(instance)
     changed = (values.keys() & mapper.columns.keys()) - (state.unmodified if state.persistent else set())
-    return not _has_derived_columns(mapper) and all(_is_exact(mapper.columns[key].type, values[key]) for key in changed)
+    if _has_derived_columns(mapper) or (state.persistent and any(mapper.columns[key].primary_key for key in changed)):
+        return False
+    return all(_is_exact(mapper.columns[key].type, values[key]) for key in changed)
 
 
 def _is_exact(column_type: object, value: object) -> bool:
@@ -205,25 +222,30 @@ def _is_exact(column_type: object, value: object) -> bool:
     return value is None or type(value) is EXACT_TYPES[type(column_type)]
 
 
-def _is_self_contained(instance: object) -> bool:
-    """Return whether expiring a changed object is enough: it has no relationships and no attributes of its own."""
-    mapper = object_mapper(instance)
-    has_own_attributes = any(key not in mapper.attrs and not key.startswith("_sa_") for key in vars(instance))
-    return not has_own_attributes and not _has_relationships(mapper)
+@cache
+def _is_plain_class(model: type) -> bool:
+    """Return whether a model's attributes are the columns of one row, and a flush runs no application code for it."""
+    mapper: Mapper[Any] = class_mapper(model)
+    if mapper.relationships or any(getattr(mapper.dispatch, name) for name in FLUSH_EVENTS):
+        return False
+    columns: list[Any] = list(mapper.columns)
+    if not all(isinstance(column, Column) for column in columns):  # A `column_property` may read other rows.
+        return False
+    defaults = [default for column in columns for default in (column.default, column.onupdate) if default is not None]
+    return not any(default.is_callable for default in defaults)
+
+
+@cache
+def _mapped_names(model: type) -> frozenset[str]:
+    """Return the names that SQLAlchemy puts in an object's `__dict__`. An expiry would not reset any others."""
+    return frozenset([*class_mapper(model).attrs.keys(), "_sa_instance_state"])
 
 
 @cache
 def _has_derived_columns(mapper: Mapper[Any]) -> bool:
     """Return whether a flush changes other attributes of an object than those that were assigned."""
-    columns: list[object] = list(mapper.columns)  # Those of a `column_property` are SQL expressions.
+    columns: list[object] = list(mapper.columns)
     return mapper.version_id_col is not None or any(
         not isinstance(column, Column) or column.onupdate is not None or column.server_onupdate is not None
         for column in columns
     )
-
-
-@cache
-def _has_relationships(mapper: Mapper[Any]) -> bool:
-    """Return whether a change to a row of this class can make a loaded relationship out of date."""
-    targets = (relationship.mapper for other in mapper.registry.mappers for relationship in other.relationships)
-    return bool(mapper.relationships) or any(mapper.isa(target) for target in targets)

@@ -484,6 +484,8 @@ async def test_mistakes_are_refused_with_the_remedy(app: Application, make_datab
     for ended in (tx, own_tx):
         with pytest.raises(RuntimeError, match="use `tx` only inside"):
             app.use(ended)
+        with pytest.raises(RuntimeError, match="use `tx` only inside"):
+            ended.after_commit(print)
 
 
 async def test_the_lifespan_serves_the_admin_api_and_leaves_the_process_to_the_application(

@@ -56,6 +56,9 @@ async def on_table(tx: Transaction, operation: str, key: int) -> int | None:
         case "upsert":
             upsert = insert(Counter).values(id=key, n=5).on_conflict_do_update(index_elements=["id"], set_={"n": 7})
             return (await tx.session.scalars(upsert.returning(Counter))).one().n
+        case "text for objects":
+            statement = select(Counter).from_statement(text("UPDATE counters SET n = n + 20 RETURNING *"))
+            return sum(row.n for row in await tx.session.scalars(statement))
         case "query":
             return sum(row.n for row in await tx.session.scalars(select(Counter)))
         case "raw read":
@@ -93,7 +96,7 @@ async def on_row(tx: Transaction, operation: str, key: int) -> int | None:
     return before
 
 
-WRITES = ["raw update", "raw delete", "bulk update", "upsert"]
+WRITES = ["raw update", "raw delete", "bulk update", "upsert", "text for objects"]
 TABLE_OPERATIONS = [*WRITES, "query", "raw read", "sum", "flush", "reject", "raise"]
 ROW_OPERATIONS = ["get", "lock", "add", "take", "delete", "increment", "refresh", "reject if odd"]
 EXPRESSIONS = {"expression": Counter.n + 1, "subquery": text("(SELECT sum(n) FROM counters)")}
@@ -160,6 +163,7 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
     @example([Program([("get", 0)]), Program([("get", 1), ("raw delete", 0), ("take", 0)])])
     @example([Program([("get", 0)]), Program([("get", 1), ("raw update", 0), ("query", 0)])])
     @example([Program([("get", 0)]), Program([("get", 1), ("upsert", 0)])])
+    @example([Program([("get", 0)]), Program([("text for objects", 1)])])
     @example([Program([("increment", 0)]), Program([("expression", 0)])])
     @example([Program([("increment", 1)]), Program([("subquery", 0)])])
     @example([Program([("subquery", 1)]), Program([("increment", 0)])])
