@@ -86,8 +86,8 @@ class Transaction:
     def cache(self) -> dict[Hashable, Any]:
         """A dictionary that all invocations of a group share, for example for values that one of them has read.
 
-        It lasts until the transaction ends, or until the writes of an invocation are rolled back. A session may end
-        earlier, so keep ORM objects in `session.info`. See `group_commit`.
+        It lasts until the transaction ends, or until the writes of an invocation are rolled back. Do not keep ORM
+        objects here: `session.get` finds them without a query, and checks that they are current. See `group_commit`.
         """
         cache: dict[Hashable, Any] = self.unit.cache.setdefault(Transaction, {})
         return cache

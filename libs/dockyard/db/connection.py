@@ -26,6 +26,8 @@ __all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
 NO_VALUES: Values = MappingProxyType({})
 # How often a listening connection checks that the server is still reachable.
 LISTEN_PING_INTERVAL_SECONDS = 30.0
+# A flush listener may change objects, which needs another flush. `Session.commit` has the same limit.
+FLUSHES_MAX = 100
 BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED"
 READ_ONLY_OPTIONS = {IS_QUERY: True, "stream_results": False}
 # The fetches of a streamed result cannot be observed, so `keep_alive` could collide with one. This replaces it.
@@ -206,7 +208,9 @@ class Connection:
                 try:
                     yield
                     await self.end_session()
+                    self._check_ended_sessions()
                 except BaseException as error:
+                    self._ended_sessions.clear()
                     if self.is_closed or not isinstance(error, Exception):
                         await self.terminate()
                     raise
@@ -242,14 +246,9 @@ class Connection:
 
         Raises:
             InDoubtError: If the connection was lost after the commit may have been sent.
-            RuntimeError: If an object was changed after the end of its session, so that the change would be lost.
         """
         await self._flush()
-        if any(session.dirty or session.new for session in self._ended_sessions):
-            raise RuntimeError(
-                "an object was changed after its handler's session had ended; to share ORM objects between"
-                " invocations, keep them in `tx.session.info`"
-            )
+        self._check_ended_sessions()
         self.guard.raise_refusal()
         self._refuse_statements()
         if not self._has_begun:
@@ -331,8 +330,19 @@ class Connection:
                 "this transaction has ended or was rolled back, for example by `session.close()` or a failed flush;"
                 " use `session.begin_nested()` to recover from a database error"
             )
-        if self._session is not None:
+        for _ in range(FLUSHES_MAX):
+            if self._session is None or not _has_unflushed_changes(self._session.sync_session):
+                return
             await self._session.flush()
+        raise RuntimeError(f"a flush listener is still changing objects after {FLUSHES_MAX} flushes")
+
+    def _check_ended_sessions(self) -> None:
+        """Raise `RuntimeError` if an object was changed after the end of its session, which would lose the change."""
+        if any(map(_has_unflushed_changes, self._ended_sessions)):
+            raise RuntimeError(
+                "an object was changed after its handler's session had ended; do not keep ORM objects between"
+                " invocations, but get them from `tx.session` in each"
+            )
 
     async def _before_statement(self, sql: str = "") -> None:
         """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
@@ -392,6 +402,10 @@ class Connection:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""
         if self._has_begun and not (self.guard.has_ended or self.is_closed):
             self._dbapi.run_async(lambda _: self._send("ROLLBACK AND CHAIN"))
+
+
+def _has_unflushed_changes(session: Session) -> bool:
+    return bool(session.new or session.dirty or session.deleted)
 
 
 def _failed_transaction_error() -> exc.DBAPIError:

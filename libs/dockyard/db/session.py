@@ -11,6 +11,7 @@ from uuid import UUID
 
 from sqlalchemy import BigInteger, Boolean, Column, Date, DateTime, Integer, Select, SmallInteger, String, Text, event
 from sqlalchemy.orm import InstanceState, Mapper, ORMExecuteState, Session, attributes, class_mapper, object_mapper
+from sqlalchemy.sql import functions
 from sqlalchemy.sql.expression import ClauseElement, SQLColumnExpression, UpdateBase
 from sqlalchemy.sql.selectable import ForUpdateArg
 
@@ -28,7 +29,8 @@ EXACT_TYPES: dict[type, type] = {
 }
 # A handler may change any other value in place, which the session does not notice. Every object has an `InstanceState`.
 IMMUTABLE_TYPES = (str, int, NoneType, InstanceState, date, float, bytes, Decimal, time, timedelta, UUID, Enum)
-FLUSH_EVENTS = ("before_insert", "after_insert", "before_update", "after_update")
+MAPPER_FLUSH_EVENTS = [f"{when}_{write}" for when in ("before", "after") for write in ("insert", "update", "delete")]
+SESSION_FLUSH_EVENTS = ("before_flush", "after_flush", "after_flush_postexec")
 SQL_EXPRESSION_TYPES = (ClauseElement, SQLColumnExpression)
 
 
@@ -46,8 +48,8 @@ class HandlerSession(Session):
         is_flushing: True during a flush.
         has_changes: True if the current invocation has added, changed or deleted an object.
         has_queried: True if the current invocation has run an ORM query, which may have returned any loaded object.
-        needs_own_transaction: True if sharing may have changed the current invocation's result. Either it has read
-            objects whose rows its own SQL may have changed, or its SQL expression would miss an unflushed change.
+        needs_own_transaction: True if sharing may have changed the current invocation's result. For example, it
+            has read objects whose rows its own SQL may have changed, or it would miss an unflushed change.
         needs_reload: True if the next invocation needs a new session.
     """
 
@@ -58,24 +60,30 @@ class HandlerSession(Session):
         # By the id of each object that earlier invocations have left unflushed, its attributes at the end of the last
         # invocation.
         self._unflushed: dict[int, dict[str, Any]] = {}
+        # The objects that `get` has returned to the current invocation.
+        self._returned: list[object] = []
         # The objects, by id, that are stale, and those that will be when the current invocation ends.
         self._stale: dict[int, object] = {}
         self._stale_after_invocation: dict[int, object] = {}
 
     def begin_invocation(self) -> None:
         """Start to track the next invocation of a group."""
-        if not self.is_shared:
-            prefetched = {type(instance) for instance in self.identity_map.values()}
-            self.needs_reload = bool(self.dispatch.before_flush) or not all(map(_is_plain_class, prefetched))
-        self.is_shared = True
         self.has_changes = self.has_queried = self._is_outdated = False
+        if not self.is_shared:
+            self.is_shared, self.has_queried = True, bool(self.info)  # The prefetch function may keep objects there.
+            prefetched = {type(instance) for instance in self.identity_map.values()}
+            self.needs_reload = self._has_listeners() or not all(map(_is_plain_class, prefetched))
 
     def end_invocation(self) -> None:
         """Update `has_changes` and `needs_reload`, and hide what the invocation has left stale from the next one."""
         self._note_changes()
-        if self.has_queried:
-            for instance in self.identity_map.values():
-                self._note_use(instance)
+        for instance in self.identity_map.values() if self.has_queried else self._returned:
+            self._note_use(instance)
+        self._returned = []
+        self.needs_reload |= not self.autoflush
+        if self.info:  # The next invocation could take a stale object from there.
+            states = map(attributes.instance_state, self._stale_after_invocation.values())
+            self.needs_reload |= any(state.persistent for state in states)
         if not self.needs_reload:  # An expiry would cascade through relationships, and discard unflushed changes.
             self._stale |= self._stale_after_invocation
             self._stale_after_invocation = {}
@@ -84,6 +92,7 @@ class HandlerSession(Session):
     def note_raw_statement(self) -> None:
         """Record that the current invocation runs SQL that may change the rows of loaded objects."""
         self._is_outdated |= self.is_shared and bool(self.identity_map)
+        self.needs_own_transaction |= self._is_outdated and bool(self.info)
 
     def note_read(self) -> None:
         """Record that the current invocation asks for objects, and may get loaded ones."""
@@ -97,7 +106,7 @@ class HandlerSession(Session):
             self.flush()
             instance = super().get(*args, **kwargs)
         if self.is_shared and instance is not None:
-            self._note_use(instance)
+            self._returned.append(instance)
         return instance
 
     def commit(self) -> None:
@@ -116,6 +125,8 @@ class HandlerSession(Session):
 
     def flush(self, objects: Sequence[Any] | None = None) -> None:
         """Write the changes of the current invocation and of the earlier ones."""
+        if objects is not None:
+            self.require_flushed()
         if self.is_shared:
             self._note_changes()
         self._unflushed, self.is_flushing = {}, True
@@ -128,6 +139,7 @@ class HandlerSession(Session):
     def require_flushed(self) -> None:
         """Raise `RuntimeError` if earlier invocations have unflushed changes that the caller would miss or discard."""
         if self._unflushed:
+            self.needs_own_transaction = True  # The handler may catch the error.
             raise RuntimeError("this use of the session needs a transaction of its own")
 
     def refresh(self, *args: Any, **kwargs: Any) -> None:
@@ -145,26 +157,30 @@ class HandlerSession(Session):
         self.require_flushed()
         super().expire_all()
 
-    def expunge(self, instance: object) -> None:
-        """Remove an object, unless that could discard another invocation's changes."""
-        self.require_flushed()
-        super().expunge(instance)
+    def merge(self, *args: Any, **kwargs: Any) -> Any:
+        """Copy an object's values into the session, unless that could discard another invocation's changes."""
+        self.note_read()
+        if not kwargs.get("load", True):
+            self.require_flushed()
+        return super().merge(*args, **kwargs)
 
-    def expunge_all(self) -> None:
-        """Remove all objects, unless that could discard another invocation's changes."""
-        self.require_flushed()
-        super().expunge_all()
+    def _has_listeners(self) -> bool:
+        """Return whether the application listens to flushes or queries. The first query listener is this module's."""
+        events = self.dispatch
+        return len(events.do_orm_execute) > 1 or any(getattr(events, name) for name in SESSION_FLUSH_EVENTS)
 
     def _note_changes(self) -> None:
         has_earlier_changes = bool(self._unflushed)
         if self.deleted:
             self.has_changes = self.needs_reload = True
-        for instance in (*self.new, *self.dirty):
+        for instance in (*self.new, *self.dirty, *self.deleted):
             values = vars(instance)
             if self._unflushed.get(id(instance)) != values:
                 self._unflushed[id(instance)] = dict(values)
                 self.has_changes = True
                 self._note_use(instance)
+                # A listener or a default may write or read rows, and must then come after all earlier changes.
+                self.needs_own_transaction |= has_earlier_changes and not _is_plain_class(type(instance))
                 if not _has_exact_changes(instance):
                     self._stale_after_invocation[id(instance)] = instance
                     # The flush evaluates an expression, and must then see all earlier changes and no later one.
@@ -184,6 +200,13 @@ class HandlerSession(Session):
             instance = self._stale.pop(key)
             if instance in self:
                 super().expire(instance)
+
+
+@event.listens_for(HandlerSession, "persistent_to_detached")
+@event.listens_for(HandlerSession, "pending_to_transient")
+def _check_removal(session: HandlerSession, instance: object) -> None:
+    """Refuse to remove an object, as `expunge` and `make_transient` do, if that could discard others' changes."""
+    session.require_flushed()
 
 
 @event.listens_for(HandlerSession, "do_orm_execute")
@@ -226,13 +249,18 @@ def _is_exact(column_type: object, value: object) -> bool:
 def _is_plain_class(model: type) -> bool:
     """Return whether a model's attributes are the columns of one row, and a flush runs no application code for it."""
     mapper: Mapper[Any] = class_mapper(model)
-    if mapper.relationships or any(getattr(mapper.dispatch, name) for name in FLUSH_EVENTS):
+    has_listeners = any(getattr(mapper.dispatch, name) for name in MAPPER_FLUSH_EVENTS)
+    if mapper.relationships or mapper.polymorphic_on is not None or has_listeners:
         return False
     columns: list[Any] = list(mapper.columns)
     if not all(isinstance(column, Column) for column in columns):  # A `column_property` may read other rows.
         return False
-    defaults = [default for column in columns for default in (column.default, column.onupdate) if default is not None]
-    return not any(default.is_callable for default in defaults)
+    return all(_is_simple_default(column.default) and _is_simple_default(column.onupdate) for column in columns)
+
+
+def _is_simple_default(default: Any) -> bool:
+    """Return whether a column's default depends neither on other rows nor on the code that flushes it."""
+    return default is None or default.is_scalar or default.is_sequence or isinstance(default.arg, functions.now)
 
 
 @cache

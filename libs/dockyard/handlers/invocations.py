@@ -109,7 +109,7 @@ class _InvocationSequence:
         session.begin_invocation()
         statements, deferred, callbacks = connection.raw_statement_count, unit.deferred_count, len(unit.callbacks)
         try:
-            result = await self._watchdog.invoke(invocation)
+            outcome = await self._watchdog.invoke(invocation)
         except DockyardError as error:
             if not _is_refusal(error):
                 raise
@@ -117,11 +117,12 @@ class _InvocationSequence:
             if session.has_changes or (connection.raw_statement_count, unit.deferred_count) != (statements, deferred):
                 raise GroupFailedError(f"{invocation.name} raised {error.code} after it had written") from error
             del unit.callbacks[callbacks:]
-            return error, session.needs_reload
-        session.end_invocation()
+            outcome = error
+        else:
+            session.end_invocation()
         if session.needs_own_transaction:
-            raise GroupFailedError(f"{invocation.name} mixes SQL with objects that its group shares")
-        return result, session.needs_reload or connection.raw_statement_count != statements
+            raise GroupFailedError(f"{invocation.name} cannot share the session of its group")
+        return outcome, session.needs_reload or connection.raw_statement_count != statements
 
     async def _load(self, part: slice) -> None:
         if self._prefetch is not None:

@@ -76,6 +76,9 @@ async def on_table(tx: Transaction, operation: str, key: int) -> int | None:
 
 
 async def on_row(tx: Transaction, operation: str, key: int) -> int | None:
+    if operation == "read from info":
+        row = tx.session.info[key] = tx.session.info.get(key) or await tx.session.get(Counter, key)
+        return row.n if row else None
     row = await tx.session.get(Counter, key, with_for_update=operation == "lock" or None)
     if row is None:
         if operation == "take":
@@ -164,6 +167,7 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
     @example([Program([("get", 0)]), Program([("get", 1), ("raw update", 0), ("query", 0)])])
     @example([Program([("get", 0)]), Program([("get", 1), ("upsert", 0)])])
     @example([Program([("get", 0)]), Program([("text for objects", 1)])])
+    @example([Program([("read from info", 0)]), Program([("get", 1), ("raw update", 0), ("read from info", 0)])])
     @example([Program([("increment", 0)]), Program([("expression", 0)])])
     @example([Program([("increment", 1)]), Program([("subquery", 0)])])
     @example([Program([("subquery", 1)]), Program([("increment", 0)])])

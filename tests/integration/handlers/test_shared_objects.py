@@ -2,6 +2,7 @@
 
 import enum
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from decimal import Decimal
@@ -9,10 +10,39 @@ from functools import cached_property
 from typing import Any
 
 import pytest
-from sqlalchemy import Computed, Enum, ForeignKey, Numeric, PickleType, event, func, select, text, update
+from sqlalchemy import (
+    Column,
+    Computed,
+    Connection,
+    Enum,
+    ForeignKey,
+    Integer,
+    MetaData,
+    Numeric,
+    PickleType,
+    Select,
+    Table,
+    event,
+    func,
+    select,
+    text,
+    update,
+)
 from sqlalchemy.dialects.postgresql import JSONB
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, aliased, column_property, mapped_column, relationship
+from sqlalchemy.orm import (
+    DeclarativeBase,
+    Mapped,
+    ORMExecuteState,
+    Session,
+    aliased,
+    column_property,
+    make_transient,
+    make_transient_to_detached,
+    mapped_column,
+    relationship,
+    with_loader_criteria,
+)
 from sqlalchemy.orm.attributes import flag_modified
 
 from dockyard import RejectedError, Service, Transaction
@@ -34,9 +64,11 @@ SEED_SQL = (
     "INSERT INTO actors (cast_id, fee) VALUES (1, 0)",
     "CREATE TABLE reviews (id serial, author text)",
     "CREATE TABLE props AS SELECT 1 AS id, NULL::bytea AS label",
+    "CREATE TABLE tickets (id serial, sold_before int)",
+    "CREATE TABLE guests AS SELECT 1 AS id, 'guest' AS kind",
     "CREATE TABLE scripts AS SELECT 1 AS id, 0 AS pages, 0 AS edits",
 )
-TABLES = ("shows", "halls", "tills", "posters", "actors", "reviews", "props", "scripts")
+TABLES = ("shows", "halls", "tills", "posters", "actors", "reviews", "props", "scripts", "tickets", "guests")
 AUTHOR = ContextVar("author", default="nobody")
 
 
@@ -129,6 +161,33 @@ class Script(Base):
 @event.listens_for(Script, "before_update")
 def count_edit(mapper: object, connection: object, script: Script) -> None:
     script.edits += 1
+
+
+class Ticket(Base):
+    __tablename__ = "tickets"
+
+    sold_before: Mapped[int] = mapped_column(default=select(Show.sold).scalar_subquery())
+
+
+class FreeTicket(Base):
+    __table__ = Table("tickets", MetaData(), Column("id", Integer, primary_key=True))
+
+
+@event.listens_for(FreeTicket, "before_insert")
+def count_ticket(mapper: object, connection: Connection, ticket: FreeTicket) -> None:
+    connection.execute(text("UPDATE shows SET sold = sold + 10"))
+
+
+class Guest(Base):
+    __tablename__ = "guests"
+
+    kind: Mapped[str]
+
+    __mapper_args__ = {"polymorphic_on": "kind", "polymorphic_identity": "guest"}  # noqa: RUF012
+
+
+class Patron(Guest):
+    __mapper_args__ = {"polymorphic_identity": "patron"}  # noqa: RUF012
 
 
 @dataclass(frozen=True)
@@ -228,6 +287,66 @@ async def change_a_primary_key(session: AsyncSession) -> None:
     actor.id = 2
 
 
+async def read_a_row_in_a_default(session: AsyncSession) -> None:
+    (await session.get_one(Show, 1)).sold += 1
+    session.add(Ticket())
+
+
+async def change_the_class(session: AsyncSession) -> None:
+    guest = await session.get_one(Guest, 1)
+    reject_if(isinstance(guest, Patron))
+    guest.kind = "patron"
+
+
+async def set_an_attribute_and_reject(session: AsyncSession) -> None:
+    show = await session.get_one(Show, 1)
+    if "is_full" not in vars(show):
+        reject_if(not show.is_full)
+
+
+async def catch_every_error(session: AsyncSession) -> None:
+    show = await session.get_one(Show, 1)
+    with suppress(RuntimeError):
+        await session.refresh(show)
+        show.sold += 1
+
+
+async def copy_a_changed_row(session: AsyncSession) -> None:
+    show = await session.get_one(Show, 1)
+    if show.sold:
+        make_transient(show)
+        raise RejectedError("no")
+    show.sold += 1
+
+
+async def merge_over_a_changed_row(session: AsyncSession) -> None:
+    show = await session.get_one(Show, 1)
+    if show.sold:
+        make_transient_to_detached(copy := Show(id=1))
+        await session.merge(copy, load=False)
+    else:
+        show.sold = 1
+
+
+async def add_after_another_change(session: AsyncSession) -> None:
+    show = await session.get_one(Show, 1)
+    if show.sold:
+        session.add(FreeTicket())
+    else:
+        show.sold = 1
+
+
+async def turn_off_autoflush(session: AsyncSession) -> None:
+    reject_if(not session.autoflush)
+    session.autoflush = False
+
+
+async def keep_an_object_in_info(session: AsyncSession) -> None:
+    if Show not in session.info:
+        session.info[Show] = await session.get_one(Show, 1)
+    session.info[Show].price *= Decimal("1.004")
+
+
 PREFETCHED_MODELS: dict[Callable[[AsyncSession], Awaitable[None]], list[type[Base]]] = {
     change_json_and_reject: [Hall],
     change_json_without_saving: [Hall],
@@ -244,6 +363,15 @@ PREFETCHED_MODELS: dict[Callable[[AsyncSession], Awaitable[None]], list[type[Bas
     use_a_variable_in_a_default: [],
     change_in_a_listener: [Script],
     change_a_primary_key: [Actor],
+    read_a_row_in_a_default: [Show],
+    change_the_class: [Guest],
+    set_an_attribute_and_reject: [Show],
+    catch_every_error: [Show],
+    copy_a_changed_row: [Show],
+    merge_over_a_changed_row: [Show],
+    add_after_another_change: [Show],
+    turn_off_autoflush: [],
+    keep_an_object_in_info: [],
 }
 
 
@@ -264,25 +392,46 @@ async def test_a_cached_object_of_an_ended_session_loses_no_change(make_database
     await assert_group_changes_nothing(make_database, work, [])
 
 
-async def test_a_listener_of_all_sessions_sees_each_change(make_database: DatabaseFactory) -> None:
-    def count_flush(session: Session, context: object, instances: object) -> None:
-        for show in session.dirty:
-            show.price += 1
+def raise_price(session: Session, *_: object) -> None:
+    for show in session.dirty:
+        show.price += 1
 
+
+def add_review(session: Session, *_: object) -> None:
+    if session.dirty:
+        session.add(Review())
+
+
+def hide_sold_shows(state: ORMExecuteState) -> None:
+    if isinstance(state.statement, Select):
+        state.statement = state.statement.options(with_loader_criteria(Show, Show.sold == 0))
+
+
+@pytest.mark.parametrize(
+    ("name", "listener"),
+    [("before_flush", raise_price), ("after_flush", add_review), ("do_orm_execute", hide_sold_shows)],
+)
+async def test_a_listener_of_all_sessions_sees_each_invocation(
+    make_database: DatabaseFactory, name: str, listener: Callable[..., None]
+) -> None:
     async def work(tx: Transaction) -> None:
-        (await tx.session.get_one(Show, 1)).sold += 1
+        if show := await tx.session.get(Show, 1):
+            show.sold += 1
 
-    event.listen(Session, "before_flush", count_flush)
+    event.listen(Session, name, listener)
     try:
-        await assert_group_changes_nothing(make_database, work, [Show])
+        rows = await assert_group_changes_nothing(make_database, work, [Show])
     finally:
-        event.remove(Session, "before_flush", count_flush)
+        event.remove(Session, name, listener)
+    assert len(rows["reviews"]) == (5 if listener is add_review else 0)
 
 
 async def assert_group_changes_nothing(
     make_database: DatabaseFactory, work: Callable[[Transaction], Awaitable[None]], models: Sequence[type[Base]]
-) -> None:
-    async def run(*, group_commit: bool) -> list[Any]:
+) -> dict[str, Any]:
+    """Run five invocations with and without group commit, and return the outcomes and the rows of each table."""
+
+    async def run(*, group_commit: bool) -> dict[str, Any]:
         service = Service("theatre")
 
         @service.command(group_commit=group_commit)
@@ -296,7 +445,9 @@ async def assert_group_changes_nothing(
 
         async with run_service(service, await make_database("theatre", seed_sql=SEED_SQL)) as running:
             outcomes = await together(*(change(Request()) for _ in range(5)))
-            rows = [await running.rows(f"SELECT * FROM {table} ORDER BY id") for table in TABLES]  # noqa: S608
-            return [sorted(map(describe, outcomes)), rows]
+            rows = {table: await running.rows(f"TABLE {table} ORDER BY id") for table in TABLES}
+            return {"outcomes": sorted(map(describe, outcomes)), **rows}
 
-    assert await run(group_commit=True) == await run(group_commit=False)
+    alone = await run(group_commit=False)
+    assert await run(group_commit=True) == alone
+    return alone

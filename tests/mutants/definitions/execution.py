@@ -56,8 +56,8 @@ MUTANTS = (
     Mutant(
         "a group expires an object together with its changed children",
         "libs/dockyard/db/session.py",
-        "if mapper.relationships or any(",
-        "if any(",
+        "if mapper.relationships or ",
+        "if ",
         (f"{SHARED_OBJECTS}::test_five_invocations_end_the_same_in_a_group_as_alone[change_a_child]",),
     ),
     Mutant(
@@ -77,7 +77,7 @@ MUTANTS = (
     Mutant(
         "a change to an object of an ended session is lost",
         "libs/dockyard/db/connection.py",
-        "session.dirty or session.new",
+        "any(map(_has_unflushed_changes, self._ended_sessions))",
         "False",
         (f"{SHARED_OBJECTS}::test_a_cached_object_of_an_ended_session_loses_no_change",),
     ),
