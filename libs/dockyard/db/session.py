@@ -71,7 +71,7 @@ class HandlerSession(Session):
         self.has_changes = self.has_queried = self._is_outdated = False
         if not self.is_shared:
             self.is_shared, self.has_queried = True, bool(self.info)  # The prefetch function may keep objects there.
-            prefetched = {type(instance) for instance in self.identity_map.values()}
+            prefetched: set[type] = {type(instance) for instance in self.identity_map.values()}
             self.needs_reload = self._has_listeners() or not all(map(_is_plain_class, prefetched))
 
     def end_invocation(self) -> None:
@@ -179,8 +179,9 @@ class HandlerSession(Session):
                 self._unflushed[id(instance)] = dict(values)
                 self.has_changes = True
                 self._note_use(instance)
+                model: type = type(instance)
                 # A listener or a default may write or read rows, and must then come after all earlier changes.
-                self.needs_own_transaction |= has_earlier_changes and not _is_plain_class(type(instance))
+                self.needs_own_transaction |= has_earlier_changes and not _is_plain_class(model)
                 if not _has_exact_changes(instance):
                     self._stale_after_invocation[id(instance)] = instance
                     # The flush evaluates an expression, and must then see all earlier changes and no later one.
@@ -189,7 +190,8 @@ class HandlerSession(Session):
                         self.needs_own_transaction |= has_earlier_changes
 
     def _note_use(self, instance: object) -> None:
-        values, model = vars(instance), type(instance)
+        values = vars(instance)
+        model: type = type(instance)
         if not _is_plain_class(model) or not values.keys() <= _mapped_names(model):
             self.needs_reload = True
         elif not all(map(_is_immutable, set(map(type, values.values())))):

@@ -58,7 +58,7 @@ async def on_table(tx: Transaction, operation: str, key: int) -> int | None:
             return (await tx.session.scalars(upsert.returning(Counter))).one().n
         case "text for objects":
             statement = select(Counter).from_statement(text("UPDATE counters SET n = n + 20 RETURNING *"))
-            return sum(row.n for row in await tx.session.scalars(statement))
+            return sum(int(row.n) for row in await tx.session.scalars(statement))
         case "query":
             return sum(row.n for row in await tx.session.scalars(select(Counter)))
         case "raw read":
@@ -77,8 +77,8 @@ async def on_table(tx: Transaction, operation: str, key: int) -> int | None:
 
 async def on_row(tx: Transaction, operation: str, key: int) -> int | None:
     if operation == "read from info":
-        row = tx.session.info[key] = tx.session.info.get(key) or await tx.session.get(Counter, key)
-        return row.n if row else None
+        kept = tx.session.info[key] = tx.session.info.get(key) or await tx.session.get(Counter, key)
+        return int(kept.n) if kept else None
     row = await tx.session.get(Counter, key, with_for_update=operation == "lock" or None)
     if row is None:
         if operation == "take":
