@@ -186,9 +186,9 @@ LAZY_WAKE_DELAY_SECONDS = 0.25
 RECONCILE_INTERVAL_SECONDS = 2.0
 # Delay before the next reconciliation after the broker was found in an unexpected state.
 RECONCILE_RETRY_DELAY_SECONDS = 0.1
-# Backpressure: the maximum number of unread events at the broker, about 600 bytes each. Further events wait in the
-# outbox. The limit is divided among the streams, so a stopped consumer group blocks only the streams that it reads. It
-# also bounds the number of rows that one purge deletes.
+# Backpressure: the maximum number of unread events at the broker. Further events wait in the outbox. The limit is
+# divided among the streams, so a stopped consumer group blocks only the streams that it reads. It also bounds the
+# number of rows that one purge deletes.
 UNREAD_EVENTS_MAX = 100_000
 
 BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"

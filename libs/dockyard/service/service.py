@@ -213,9 +213,9 @@ class Service(Generic[S]):
             group_commit: Let invocations that arrive together run one after another in one transaction, which saves
                 CPU and lock waits on a hot row. The results are those of separate transactions. A group still shares
                 transaction-scoped state: `SET LOCAL`, temporary tables, `session.info`, and writes from `tx.defer`,
-                which come last. Constraints and triggers see several changes to a row as one. If anything goes wrong
-                in a group, or it takes a second, each invocation runs a second time, alone. See also
-                `ActionHandler.prefetch`.
+                which come last. Constraints and triggers see several changes as one. If anything goes wrong in a
+                group, or it takes a second, each invocation runs a second time, alone. See `ActionHandler.prefetch`,
+                and the limits of G13 in docs/guarantees.md.
 
         Raises:
             TypeError: If the handler is not async, or has other parameters.
