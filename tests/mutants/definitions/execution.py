@@ -84,15 +84,15 @@ MUTANTS = (
     Mutant(
         "an invocation reads its group's objects after its own SQL",
         "libs/dockyard/db/session.py",
-        "self.needs_own_transaction |= self._is_outdated",
-        "pass",
+        "self.needs_own_transaction |= self._is_outdated\n",
+        "pass\n",
         (EQUIVALENCE,),
     ),
     Mutant(
         "an SQL expression replaces an earlier invocation's change",
         "libs/dockyard/db/session.py",
-        "self.needs_own_transaction |= has_earlier_changes",
-        "pass",
+        "self.needs_own_transaction |= has_earlier_changes\n",
+        "pass\n",
         (EQUIVALENCE,),
     ),
     Mutant(
