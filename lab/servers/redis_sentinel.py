@@ -60,7 +60,11 @@ class SentinelGroup:
                 f"sentinel down-after-milliseconds {PRIMARY_NAME} {DOWN_AFTER_MS}",
                 f"sentinel failover-timeout {PRIMARY_NAME} {FAILOVER_TIMEOUT_MS}",
             )
-        self._wait_for("the sentinels did not find the servers", self._can_fail_over)
+        self.wait_until_ready()
+
+    def wait_until_ready(self) -> None:
+        """Block until the replica replicates and the sentinels know it, or raise `HostEnvironmentError`."""
+        self._wait_for("the replica is not ready for a failover", self._can_fail_over)
 
     def start_replica(self) -> None:
         """Start an empty replica of the current primary, without waiting for it. Call this after `fail_over`."""
@@ -74,7 +78,7 @@ class SentinelGroup:
         Raises:
             HostEnvironmentError: If the replica is not ready or not promoted in time.
         """
-        self._wait_for("the replica is not ready for a failover", self._can_fail_over)
+        self.wait_until_ready()
         self._execute(self._replica, "CONFIG SET", "masterauth", "wrong")
         self._execute(self._primary, "CLIENT KILL", "TYPE", "replica")
         meanwhile()

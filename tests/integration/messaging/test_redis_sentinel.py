@@ -122,6 +122,8 @@ async def test_a_service_has_the_same_rights_after_a_failover(
     state.save(home, current)
     service = Service("trips")
     service.publishes(TOPIC)
+    # An earlier test may have just restarted the replica. One that is down gets its users later, from the supervisor.
+    await asyncio.to_thread(group.wait_until_ready)
     await redis_users.grant_access(home, "trips", service)
     url = redis_users.get_user(persistent, "trips").log_in(group.url)
 
@@ -153,6 +155,7 @@ async def test_a_service_has_the_same_rights_after_a_failover(
         )
         async with open_redis(group.url) as administrator:
             assert await administrator.xlen(stream_key("trip_1")) == 2
+            assert redis_users.get_user(persistent, "trips").name in await administrator.acl_users()
         await until(has_purged)
 
         with pytest.raises(exceptions.NoPermissionError):
