@@ -11,7 +11,9 @@ from lab.runner import LOAD_GENERATOR
 from shop.service_names import SERVICE_NAMES
 
 MIB = 2**20
-CPU, MEMORY = "CPU per order, ms", "Memory, MiB"
+MEMORY = "Memory, MiB"
+# The load generator does the same work in each tenth, so this ratio does not change with the speed of a shared machine.
+RELATIVE_CPU = "CPU, relative to the load generator"
 TOTAL = "total"
 # The text report omits the tables that are smaller than this share of all.
 TABLE_SHARE_MIN = 0.002
@@ -83,7 +85,7 @@ def build_report(
         quantity: {name: _compare(first[quantity].get(name, 0), value) for name, value in values.items()}
         for quantity, values in last.items()
     }
-    limited = [(CPU, TOTAL), *((MEMORY, name) for name in changes[MEMORY] if name in SERVICE_NAMES)]
+    limited = [(RELATIVE_CPU, TOTAL), *((MEMORY, name) for name in changes[MEMORY] if name in SERVICE_NAMES)]
     exceeded = [
         f"{quantity} ({name}) has grown by a factor of {ratio}, which exceeds {ratio_max}"
         for quantity, name in limited
@@ -96,7 +98,8 @@ def _list_quantities(period: Period, previous: Period) -> dict[str, Mapping[str,
     sizes, sizes_before = _with_total(period.table_bytes), _with_total(previous.table_bytes)
     return {
         "Orders per second": {TOTAL: period.orders / period.seconds},
-        CPU: {TOTAL: period.cpu_ms, **period.cpu_ms_by_process},
+        "CPU per order, ms": {TOTAL: period.cpu_ms, **period.cpu_ms_by_process},
+        RELATIVE_CPU: {TOTAL: period.cpu_ms / period.cpu_ms_by_process[LOAD_GENERATOR]},
         "Median latency, ms": period.p50_ms,
         "p99 latency, ms": period.p99_ms,
         MEMORY: {name: memory.size_bytes / MIB for name, memory in period.memory.items()},

@@ -1,5 +1,7 @@
 """Tests of the growth run's comparison of its first and last tenth."""
 
+from dataclasses import replace
+
 import pytest
 
 from lab.benchmarks.growth_report import MIB, Change, Period, ProcessMemory, build_report
@@ -28,6 +30,12 @@ def test_growth_of_cpu_or_of_the_memory_of_a_service_is_a_problem(last: Period, 
     warm_up, with_kill = period(cpu_ms=1, order_mib=1), period(cpu_ms=99)
 
     assert len(build_report([warm_up, period(), with_kill, last], {}, [], ratio_max=1.1).problems) == problems
+
+
+def test_a_machine_that_has_become_slower_is_no_problem() -> None:
+    slower = replace(period(), cpu_ms_by_process={"order": 20, "load": 100})
+
+    assert not build_report([period(), period(), slower], {}, [], ratio_max=1.1).problems
 
 
 def test_database_growth_counts_only_the_orders_of_each_tenth() -> None:
