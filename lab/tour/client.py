@@ -143,6 +143,9 @@ class ShopClient(Generic[P]):
                 raise UnavailableError(f"timed out waiting for {goal}")
         return value
 
+    async def wait_for_value(self, goal: str, read: Callable[[], Awaitable[object]], expected: object) -> None:
+        await self.wait(goal, read, lambda value: value == expected)
+
     @asynccontextmanager
     async def exclude_other_scenarios(self) -> AsyncIterator[None]:
         """Hold a lock in the order database during a block. PostgreSQL also releases it if this process dies."""

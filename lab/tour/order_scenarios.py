@@ -81,10 +81,10 @@ async def crash_recovery(shop: ShopClient[Any], audience: Audience) -> list[Obse
     async with shop.provider_fault(delay_seconds=FAULT_SECONDS):
         order_id = await shop.place("shade")
         audience.tell("Ada orders a lampshade.", order_id=order_id)
-        await shop.wait("the payment", lambda: shop.get_payment_status(order_id), "charging".__eq__)
+        await shop.wait_for_value("the payment", lambda: shop.get_payment_status(order_id), "charging")
         await shop.arm_failpoint("saga.before-call:book-shipment.do", "kill")
     audience.tell("The order service, which runs the saga, is set to die after the charge.")
-    await shop.wait("the charge", lambda: shop.get_payment_status(order_id), "charged".__eq__)
+    await shop.wait_for_value("the charge", lambda: shop.get_payment_status(order_id), "charged")
     audience.tell("The card is charged. The saga has yet to book the shipment.", "warn")
     deadline = shop.clock.monotonic() + RESTART_SECONDS_MAX
     while await shop.count_unfinished([order_id]) and shop.clock.monotonic() < deadline:
@@ -161,7 +161,7 @@ async def repair(shop: ShopClient[Any], audience: Audience) -> list[Observation]
     finally:
         if await _is_parked(shop, saga_id):
             await shop.api.post("order-admin", f"/v1/transactions/{saga_id}/retry", {"justification": "fixed"})
-    await shop.wait("the saga to end", lambda: shop.query("order", SELECT_SAGA_STATUS, saga_id), "ended".__eq__)
+    await shop.wait_for_value("the saga to end", lambda: shop.query("order", SELECT_SAGA_STATUS, saga_id), "ended")
     retries = await shop.read_log(saga_id, "Resumed")
     for entry in retries:
         audience.tell(f"The operator '{entry['operator']}' retries the step.", at=entry["at"])

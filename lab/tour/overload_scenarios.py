@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import pairwise
+from operator import eq
 from typing import Any
 
 import httpx
@@ -141,7 +142,7 @@ class BreakerWatcher:
 
     async def _count_transitions(self) -> Counter[str]:
         count = partial(sum_counter, await _read_metrics(self._shop, "payment"), names.METRIC_BREAKER_TRANSITIONS)
-        return Counter({state: int(count({"peer": "psp", "state": state}.__eq__)) for state in NEXT_STATES})
+        return Counter({state: int(count(partial(eq, {"peer": "psp", "state": state}))) for state in NEXT_STATES})
 
 
 async def circuit_breaker(shop: ShopClient[Any], audience: Audience) -> list[Observation]:

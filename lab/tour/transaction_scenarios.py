@@ -52,13 +52,13 @@ async def choreography(shop: ShopClient[Any], audience: Audience) -> list[Observ
         # The order waits for the provider, so it cannot finish before the order service is frozen.
         async with shop.provider_fault(delay_seconds=FAULT_SECONDS):
             order_id = await _order_to_antarctica(shop, audience, mode)
-            await shop.wait("the payment", lambda: shop.get_payment_status(order_id), "charging".__eq__)
+            await shop.wait_for_value("the payment", lambda: shop.get_payment_status(order_id), "charging")
             if shop.can_signal("order"):
                 for replica in shop.platform.replicas("order"):
                     outage.enter_context(frozen(shop.platform, replica))
                 news.append((shop.clock.now(), "The order service freezes.", "bad"))
         if shop.is_control:
-            await shop.wait("the charge", lambda: shop.get_payment_status(order_id), "charged".__eq__)
+            await shop.wait_for_value("the charge", lambda: shop.get_payment_status(order_id), "charged")
             await shop.clock.sleep(STANDSTILL_SECONDS)
         else:
             await shop.wait("the stock", lambda: _is_restocked(shop, order_id))
@@ -129,7 +129,7 @@ async def outbox(shop: ShopClient[Any], audience: Audience) -> list[Observation]
         status = await shop.wait_for_status(order_id)
         audience.tell(f"Ada orders a lamp. Her card is charged, and the order is {status}.", order_id=order_id)
         if shop.is_control:
-            await shop.wait("the loss", lambda: shop.query("order", COUNT_OUTBOX_EVENTS, order_id), (0).__eq__)
+            await shop.wait_for_value("the loss", lambda: shop.query("order", COUNT_OUTBOX_EVENTS, order_id), 0)
         kept = await shop.query("order", COUNT_OUTBOX_EVENTS, order_id)
         audience.tell(f"Its events cannot be published. Events kept in the database: {kept}.", "warn")
     finally:
@@ -137,7 +137,7 @@ async def outbox(shop: ShopClient[Any], audience: Audience) -> list[Observation]
     audience.tell("Redis starts again.")
     # In the control, a later order shows that events flow again.
     awaited = await shop.place() if shop.is_control else order_id
-    await shop.wait("the event", lambda: shop.query("shipping", SELECT_SHIPMENT_STATUS, awaited), "released".__eq__)
+    await shop.wait_for_value("the event", lambda: shop.query("shipping", SELECT_SHIPMENT_STATUS, awaited), "released")
     shipment = await shop.query("shipping", SELECT_SHIPMENT_STATUS, order_id)
     if shipment == "released":
         audience.tell("Shipping receives OrderConfirmed, and releases her parcel.", "good")
