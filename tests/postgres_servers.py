@@ -23,7 +23,19 @@ from tests.server_processes import start_postgres, stop_postgres
 # Tests kill processes but never cut power, so data is safe once the kernel has it. Without fsync, creating and dropping
 # databases is five times as fast.
 NO_FSYNC_SETTINGS = {"fsync": "off", "full_page_writes": "off"}
-SHARED_SERVER_SETTINGS = NO_FSYNC_SETTINGS | {
+# No result may depend on these, so the tests' server does not have the usual values.
+UNUSUAL_SESSION_SETTINGS = {
+    "timezone": "Pacific/Chatham",
+    "datestyle": "SQL, DMY",
+    "intervalstyle": "sql_standard",
+    "bytea_output": "escape",
+    "extra_float_digits": "-10",
+    "array_nulls": "off",
+    "transform_null_equals": "on",
+}
+SHARED_SERVER_SETTINGS = {
+    **NO_FSYNC_SETTINGS,
+    **UNUSUAL_SESSION_SETTINGS,
     # Creating or dropping a database scans all buffers.
     "shared_buffers": "32MB",
     # Its workers would visit every template database, and dropping a database would wait for them.

@@ -57,7 +57,7 @@ ENSURE_SYNCHRONOUS_COMMIT = (
     "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
 )
 PREPEND_SCHEMA = "SELECT set_config(name, {} || ', ' || reset_val, false) FROM pg_settings WHERE name = 'search_path'"
-DESCRIBE_SERVER = "SELECT pg_postmaster_start_time()::text, current_setting('synchronous_standby_names') <> ''"
+DESCRIBE_SERVER = "SELECT pg_postmaster_start_time(), current_setting('synchronous_standby_names') <> ''"
 IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
 
 _monotonic = SystemClock().monotonic
@@ -264,11 +264,11 @@ class Database:
     async def _set_up_session(self, driver: "asyncpg.Connection[Any]") -> None:
         driver.add_log_listener(replication.close_if_unconfirmed)
         await driver.execute(self._settings_sql)
-        ((server_id, has_synchronous_standbys),) = await driver.fetch(DESCRIBE_SERVER)
+        ((started_at, has_synchronous_standbys),) = await driver.fetch(DESCRIBE_SERVER)
         if has_synchronous_standbys:
             await replication.wait_until_replicated(driver, self.name)
             await driver.execute(self._settings_sql)
-        self.server_id = server_id
+        self.server_id = started_at.isoformat()
 
     def _on_checkout(self, dbapi: Any, entry: ConnectionPoolEntry, _proxy: object) -> None:
         """Make the pool replace a connection that is closed, stale, long idle, or left in a transaction."""

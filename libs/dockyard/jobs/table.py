@@ -10,11 +10,17 @@ from datetime import datetime, timedelta
 from typing import Any
 
 import msgspec
-from sqlalchemy import bindparam, text
-from sqlalchemy.dialects.postgresql import ARRAY, INTERVAL
+from sqlalchemy import text
 
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.batch_sql import (
+    bigint_arrays,
+    bytea_arrays,
+    double_arrays,
+    integer_arrays,
+    text_arrays,
+    timestamp_arrays,
+)
 from dockyard.db.connection import Connection
 from dockyard.payloads import to_safe_text
 
@@ -68,12 +74,13 @@ PROMOTE = text(
     """
 ).bindparams(*text_arrays("keys"))
 # A replacement updates its predecessor's row, so a cancellation that waits for that row's lock deletes the replacement.
+# The delay is in seconds, because an interval's day has 23 or 25 hours when the session's time zone changes its offset.
 REPLACE = text(
     """
     WITH changes AS (
-        SELECT *, greatest(at, statement_timestamp() + delay, statement_timestamp()) AS due_at
-          FROM unnest(:kinds, :keys, :data, :times, :delays, :traceparents)
-               AS change (kind, key, data, at, delay, traceparent)
+        SELECT *, greatest(at, statement_timestamp() + make_interval(secs => seconds), statement_timestamp()) AS due_at
+          FROM unnest(:kinds, :keys, :data, :times, :seconds, :traceparents)
+               AS change (kind, key, data, at, seconds, traceparent)
     ), cancelled AS (
         DELETE FROM dockyard.jobs USING changes
          WHERE (jobs.kind, jobs.key) = (changes.kind, changes.key) AND changes.data IS NULL
@@ -89,7 +96,7 @@ REPLACE = text(
     *text_arrays("kinds", "keys", "traceparents"),
     *bytea_arrays("data"),
     *timestamp_arrays("times"),
-    bindparam("delays", type_=ARRAY(INTERVAL)),
+    *double_arrays("seconds"),
 )
 
 
@@ -223,7 +230,7 @@ async def _write(unit: UnitOfWork, replacements: list[JobReplacement]) -> None:
         "keys": [item.key for item in latest],
         "data": [item.data for item in latest],
         "times": [item.at for item in latest],
-        "delays": [item.after for item in latest],
+        "seconds": [item.after.total_seconds() if item.after else 0.0 for item in latest],
         "traceparents": [item.traceparent for item in latest],
     }
     await unit.connection.execute(REPLACE, values)

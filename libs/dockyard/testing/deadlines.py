@@ -89,6 +89,8 @@ async def end_attempts(url: str) -> None:
 async def _connect(stack: AsyncExitStack, url: str) -> Any:
     connection = await postgres.connect(url)
     stack.push_async_callback(connection.close)
+    # In another time zone, an interval's day may have 23 or 25 hours.
+    await connection.execute("SET timezone = 'UTC'; SET default_transaction_isolation = 'read committed'")
     return connection
 
 
@@ -102,6 +104,5 @@ async def _move(connections: Sequence[Any], delay: timedelta) -> None:
     async with AsyncExitStack() as transactions:
         for connection in connections:
             await transactions.enter_async_context(connection.transaction())
-            await connection.execute("SET LOCAL TimeZone = 'UTC'")  # Otherwise a day may have 23 or 25 hours.
             for statement in MOVES:
                 await connection.execute(statement, delay)

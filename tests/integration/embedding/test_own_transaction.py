@@ -449,6 +449,19 @@ async def test_a_signal_from_an_old_snapshot_fails_with_the_error_that_the_appli
     assert await rows(app.url, "SELECT FROM events WHERE text = 'aborted'") == [()]
 
 
+async def test_a_timers_delay_does_not_depend_on_the_connections_time_zone(app: Application) -> None:
+    delays = [timedelta(days=days) for days in range(30, 361, 30)]
+    async with app.session() as session, session.begin():
+        await session.execute(text("SET LOCAL timezone = 'Europe/Berlin'"))
+        async with service.transaction(session) as tx:
+            for delay in (timedelta(hours=1), *delays):
+                tx.schedule(remind, Text(value="a"), after=delay, key=str(delay.days))
+        assert await session.scalar(text("SHOW timezone")) == "Europe/Berlin"
+
+    (in_an_hour,), *later = await rows(app.url, "SELECT due_at FROM dockyard.jobs ORDER BY due_at")
+    assert [due_at - in_an_hour + timedelta(hours=1) for (due_at,) in later] == delays
+
+
 async def test_the_commit_is_durable_even_if_the_connection_asks_for_less(app: Application) -> None:
     async with app.session() as session:
         await session.execute(text("SET synchronous_commit = off"))

@@ -80,6 +80,16 @@ async def test_a_demotion_replaces_every_pooled_connection(make_database: Databa
         await use(database)
 
 
+async def test_another_time_zone_is_not_taken_for_another_server(make_database: DatabaseFactory) -> None:
+    url, server_ids = await make_database("moved"), set()
+    for zone in ("Europe/Berlin", "Asia/Tokyo"):
+        await set_default(url, f"timezone = '{zone}'")
+        async with open_database(url) as database:
+            await database.ping()
+            server_ids.add(database.server_id)
+    assert len(server_ids) == 1
+
+
 async def test_a_connection_that_the_server_closed_while_idle_is_replaced(make_database: DatabaseFactory) -> None:
     async with open_database(await make_database("closed")) as database:
         async with database.read() as connection:

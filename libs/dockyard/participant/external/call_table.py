@@ -156,7 +156,7 @@ _END_CALLS = """
         SELECT given.*, calls.coordinator, pending_since, pending_message, job_id,
                greatest(pending_until, CASE WHEN failed_at IS NOT NULL
                                               OR (SELECT error <> '' FROM dockyard.jobs WHERE id = job_id)
-                                            THEN now() + '1 day' END) AS tell_until
+                                            THEN now() + '24 hours' END) AS tell_until
           FROM unnest(:transaction_ids, :steps, :operations, :results)
                AS given (transaction_id, step, operation, result)
          CROSS JOIN LATERAL (
