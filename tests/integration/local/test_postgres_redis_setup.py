@@ -15,7 +15,7 @@ import redis.asyncio as redis_client
 
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessSpec, server_user, start_child
-from dockyard_cli.local.install_servers import CONDA_COMMANDS, WHEEL_REQUIREMENTS, install_from_conda, install_wheels
+from dockyard_cli.local.install_servers import WHEEL_REQUIREMENTS, find_conda, install_from_conda, install_wheels
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.postgres import (
     PID_FILE,
@@ -107,13 +107,13 @@ def test_path_is_searched_before_installed_servers(tmp_path: Path) -> None:
     assert result == [tmp_path, tmp_path / "servers/postgres/bin", wheels]
 
 
-needs_conda = pytest.mark.skipif(not any(map(shutil.which, CONDA_COMMANDS)), reason="conda is not installed")
+needs_conda = pytest.mark.skipif(not find_conda(PATH), reason="conda is not installed")
 
 
 @needs_conda
 @pytest.mark.sweep
 async def test_postgres_runs_from_conda_forge(work_dir: Path) -> None:
-    install_from_conda("postgres", work_dir / "servers", PATH)
+    install_from_conda("postgres", work_dir / "servers", find_conda(PATH))
     await check_serves(find_binaries(str(work_dir / "servers/bin")), work_dir)
 
 
@@ -135,7 +135,7 @@ async def test_postgres_runs_from_a_wheel_in_an_inaccessible_directory(work_dir:
 def test_conda_install_into_an_inaccessible_directory_is_rejected(work_dir: Path) -> None:
     (work_dir / "closed").mkdir(mode=0o700)
     with pytest.raises(HostEnvironmentError, match=r"non-root user, which cannot enter .*closed"):
-        install_from_conda("postgres", work_dir / "closed/servers", PATH)
+        install_from_conda("postgres", work_dir / "closed/servers", find_conda(PATH))
     assert list_names(work_dir / "closed") == []
 
 
