@@ -14,6 +14,7 @@ INSTALL := $(UV_PIP) install --quiet --require-hashes
 LOCK := $(UV_PIP) compile --quiet --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header
 # Installs the named servers if they are missing.
 INSTALL_SERVERS := $(BIN)/python -m dockyard_cli.local.install_servers
+CONDA_CREATE := micromamba create --quiet --yes --override-channels --channel conda-forge --prefix
 # The framework and the shop.
 PROJECTS := libs/pyproject.toml pyproject.toml
 # The wheels of the servers. The file is part of the framework's package, so that it works without a checkout.
@@ -50,9 +51,11 @@ KAFKA := $(VENV)/servers/kafka/.installed
 HAS_JAVA := command -v java >/dev/null && command -v mvn >/dev/null
 
 # What the pinned requirements support without a compiler. Python versions between these two work too.
-PLATFORMS := x86_64-manylinux_2_36 aarch64-manylinux_2_36 aarch64-apple-darwin
-PYTHON_VERSIONS := 3.11 3.15
-CHECK_WHEELS := MACOSX_DEPLOYMENT_TARGET=15.0 $(UV_PIP) install --quiet --dry-run --no-deps --only-binary :all: \
+LINUX_PLATFORMS := x86_64-manylinux_2_28 aarch64-manylinux_2_28
+PLATFORMS := $(LINUX_PLATFORMS) aarch64-apple-darwin
+NEWEST_VERSION := 3.15
+PYTHON_VERSIONS := 3.11 $(NEWEST_VERSION)
+CHECK_WHEELS := MACOSX_DEPLOYMENT_TARGET=13.0 $(UV_PIP) install --quiet --dry-run --no-deps --only-binary :all: \
   --target $(VENV)/pins-check
 
 # Restate and DBOS, for `make bench-peers`. The Restate server comes from npm.
@@ -67,6 +70,11 @@ DOCS_PORT ?= 8000
 ASYNCAPI_PARSER_VERSION := 3.6.6
 ASYNCAPI_PARSER := $(VENV)/asyncapi/.installed
 
+# The newest supported Python, and the environment in which CI runs `make test` with it.
+NEWEST_PYTHON_DIR ?= $(CURDIR)/$(VENV)/python$(NEWEST_VERSION)
+NEWEST := $(VENV)/newest
+MAKE_NEWEST := $(MAKE) --silent VENV=$(NEWEST) PYTHON="'$(NEWEST_PYTHON_DIR)/bin/python3'"
+
 # The environment of the stage `minimum`. It is resolved afresh each time, so it is not pinned or hashed.
 MINIMUM := $(VENV)/minimum
 
@@ -76,6 +84,8 @@ EXAMPLE := $(VENV)/example
 SOURCES := libs services lab examples proto docs/builder tests
 # The arguments with which a user selects tests.
 SELECTION = $(filter tests tests/% ./tests% $(CURDIR)/% -k%,$(subst ',,$(subst ",,$(ARGS))))
+# Another Python or platform brings new warnings, which must not fail `make test`. CI passes `WARNINGS=` to fail on them.
+WARNINGS := -W ignore
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
 # The tests start hundreds of processes. Without cached bytecode, each one would compile every module again.
@@ -134,7 +144,7 @@ check: lint arch types ## Check formatting, lint rules, import contracts and typ
 .PHONY: test
 test: $(STAMP) ## Run the unit tests, and a test of each guarantee and pattern on real PostgreSQL and Redis
 	@trap 'echo; echo "This was a part of the tests. To run all that CI runs: make ci"' EXIT; \
-	  $(BIN)/python -m pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -m 'not sweep' \
+	  $(BIN)/python -m pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -m 'not sweep' $(WARNINGS) \
 	  --hypothesis-seed=$${DOCKYARD_SEED:-0} $(if $(SELECTION),,$$(grep -o '^tests/[^ ]*' tests/quick.txt)) $(ARGS)
 
 .PHONY: docs
@@ -166,7 +176,12 @@ install-ha: $(CLI) $(PATRONI)
 
 # Also install Cassandra, for the drills `cassandra` and `cap`; needs Java 17 and Maven.
 .PHONY: install-cassandra
-install-cassandra: $(CLI) $(CASSANDRA)
+install-cassandra: install-cassandra-driver $(CASSANDRA)
+
+# Install only the driver, in the version that the images have, for carts in a Cassandra cluster of your own.
+.PHONY: install-cassandra-driver
+install-cassandra-driver: $(CLI)
+	@$(INSTALL) --python $(VENV) -r requirements/runtime.txt
 
 # Also install a Kafka broker, for the tests of the bridge; needs Java 17 and Maven.
 .PHONY: install-kafka
@@ -237,10 +252,11 @@ bench-peers: $(STAMP)
 # Regenerate the pinned requirements; UPGRADE=--upgrade selects the newest versions.
 .PHONY: lock
 lock: $(UV)
-	$(LOCK) $(UPGRADE) $(PROJECTS) -o requirements/runtime.txt
-	$(LOCK) $(UPGRADE) --all-extras -c requirements/runtime.txt $(PROJECTS) -o requirements/dev.txt
+	$(LOCK) $(UPGRADE) --extra cassandra $(PROJECTS) -o requirements/runtime.txt
+	$(LOCK) $(UPGRADE) $(addprefix --extra ,cli testing kafka plots dev) -c requirements/runtime.txt $(PROJECTS) \
+	  -o requirements/dev.txt
 	$(LOCK) $(UPGRADE) --extra cli -c requirements/dev.txt $(PROJECTS) -o requirements/tools.txt
-	$(LOCK) $(UPGRADE) --extra kafka -c requirements/dev.txt $(PROJECTS) -o requirements/runtime-kafka.txt
+	$(LOCK) $(UPGRADE) --extra kafka --extra cassandra -c requirements/dev.txt $(PROJECTS) -o requirements/runtime-kafka.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/build.in -o requirements/build.txt
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/servers.in -o $(SERVERS)
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt --no-annotate --extra cli libs/pyproject.toml -o $(PROJECT_PINS)/runtime.txt
@@ -284,6 +300,27 @@ pins-check: $(UV)
 	  echo "$$platform, Python $$python"; \
 	  $(CHECK_WHEELS) --python-platform $$platform --python-version $$python -r requirements/dev.txt || exit 1; \
 	done; $(CHECK_WHEELS) --python-platform $$platform --python-version 3.11 -r $(SERVERS) || exit 1; done
+	@for platform in $(LINUX_PLATFORMS); do echo "$$platform, the images"; \
+	  $(CHECK_WHEELS) --python-platform $$platform --python-version $(NEWEST_VERSION) -r requirements/runtime.txt || exit 1; \
+	done
+
+.PHONY: has-newest-python
+has-newest-python:
+	@command -v micromamba || python$(NEWEST_VERSION) --version
+
+# Provide NEWEST_PYTHON_DIR/bin/python3: from conda-forge, or else from the one on the PATH.
+.PHONY: newest-python
+newest-python: $(UV)
+	@directory='$(NEWEST_PYTHON_DIR)'; [ -x "$$directory/bin/python3" ] || if command -v micromamba >/dev/null; \
+	then $(CONDA_CREATE) "$$directory" python=$(NEWEST_VERSION); \
+	else python$(NEWEST_VERSION) -m venv --without-pip "$$directory"; fi
+
+# It shares the servers of the main environment.
+.PHONY: newest-environment
+newest-environment: $(STAMP) newest-python
+	@$(MAKE_NEWEST) $(NEWEST)/.uv
+	@mkdir -p $(VENV)/servers && ln -sfn ../servers $(NEWEST)/servers
+	@$(MAKE_NEWEST) $(NEWEST)/.installed
 
 # The wheel's own metadata selects the dependencies. The constraints file pins their versions and hashes.
 .PHONY: wheel-environment
@@ -308,6 +345,9 @@ $(UV): $(PROJECT_PINS)/uv.txt
 	  echo "Dockyard needs Python 3.11 or newer: install it, or select it with make PYTHON=/path/to/python3." >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	  echo "This Python has no venv module: install it (Debian: apt-get install python3-venv)." >&2; exit 1; }
+	@$(PYTHON) -c 'import platform, sys; sys.exit((sys.platform, platform.machine()) == ("darwin", "x86_64"))' || { \
+	  echo "Some dependencies have no wheels for an Intel Mac: use Docker Compose or the dev container." \
+	    "On Apple silicon, select an arm64 Python with make PYTHON=/path/to/python3." >&2; exit 1; }
 	@echo "Installing uv into $(VENV)." >&2
 	@$(IS_HERE) && $(BIN)/python -m pip --version >/dev/null 2>&1 || $(PYTHON) -m venv --clear $(VENV)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r $<
@@ -323,7 +363,7 @@ $(CLI): $(UV) requirements/tools.txt requirements/build.txt $(SERVERS) $(PROJECT
 
 $(STAMP): $(CLI) requirements/dev.txt
 	@echo "Installing the development tools into $(VENV)." >&2
-	@$(INSTALL) --python $(VENV) --compile-bytecode -r requirements/dev.txt
+	@$(INSTALL) --python $(VENV) -r requirements/dev.txt
 	@$(INSTALL_SERVERS) etcd
 	@touch $@
 
@@ -355,20 +395,19 @@ $(CASSANDRA) $(KAFKA): $(VENV)/servers/%/.installed: requirements/%.xml | $(UV)
 	@$(HAS_JAVA) || { echo "$* needs Java 17 and Maven (Debian: apt-get install openjdk-17-jre-headless maven)." >&2; exit 1; }
 	@echo "Installing $* into $(@D)." >&2
 	@rm -rf $(@D)
-	@mvn --quiet --batch-mode --strict-checksums --file $< -DincludeScope=runtime -DoutputDirectory=$(CURDIR)/$(@D) \
+	@mvn --quiet --batch-mode --strict-checksums --file $< -DincludeScope=runtime -DoutputDirectory="$(CURDIR)/$(@D)" \
 	  org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
 	@touch $@
 
 $(ACTIONLINT): | $(UV)
-	@micromamba create --quiet --yes --override-channels --channel conda-forge --prefix $(CURDIR)/$(VENV)/actionlint actionlint
+	@$(CONDA_CREATE) "$(CURDIR)/$(VENV)/actionlint" actionlint
 
 $(HELM): | $(UV)
-	@micromamba create --quiet --yes --override-channels --channel conda-forge --prefix $(CURDIR)/$(VENV)/helm \
-	  kubernetes-helm=$(HELM_VERSION)
+	@$(CONDA_CREATE) "$(CURDIR)/$(VENV)/helm" kubernetes-helm=$(HELM_VERSION)
 
 $(KUBERNETES): | $(UV)
 	@echo "Installing Kubernetes into $(VENV)/kubernetes." >&2
-	@micromamba create --quiet --yes --override-channels --channel conda-forge --prefix $(CURDIR)/$(VENV)/kubernetes \
+	@$(CONDA_CREATE) "$(CURDIR)/$(VENV)/kubernetes" \
 	  $(foreach part,server node client,kubernetes-$(part)=$(KUBERNETES_VERSION)) etcd coredns cni-plugins
 
 $(PEERS): requirements/peers.txt $(UV)

@@ -61,6 +61,10 @@ gc.set_threshold(*GC_THRESHOLD)
 # The tests' own clients must reach the local servers on a machine that has a proxy.
 os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
 
+# With these, Typer and Rich would colour or wrap the output that the tests capture.
+for _name in ("GITHUB_ACTIONS", "FORCE_COLOR", "PY_COLORS", "TTY_COMPATIBLE", "TERMINAL_WIDTH", "COLUMNS"):
+    os.environ.pop(_name, None)
+
 # Otherwise asyncpg creates an SSL context for every connection. An `sslmode` in a URL takes precedence.
 if not os.environ.get("DOCKYARD_POSTGRES_URL"):
     os.environ["PGSSLMODE"] = "disable"
@@ -214,15 +218,17 @@ def detect_leaked_resources() -> Iterator[None]:
     gc.collect()
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print the crash points that were tested and the models that were checked, at the end of the pytest report."""
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int, config: pytest.Config) -> None:
+    """Count the crash points and the models of a successful run, and list them with `--verbose`."""
+    if exitstatus != pytest.ExitCode.OK:
+        return
     passed = [report for report in terminalreporter.stats.get("passed", []) if report.when == "call"]
     for name, (title, count_label) in SUMMARY_SECTIONS.items():
         lines = sorted(str(value) for report in passed for key, value in report.user_properties if key == name)
         if lines:
             terminalreporter.section(title)
-            for line in lines:
-                terminalreporter.write_line(line)
+            if config.get_verbosity() > 0:
+                terminalreporter.write_line("\n".join(lines))
             kinds = Counter(line.split()[0] for line in lines)
             by_kind = f": {', '.join(f'{count} {kind}' for kind, count in kinds.items())}" if len(kinds) > 1 else ""
             terminalreporter.write_line(f"{len(lines)} {count_label}{by_kind}")

@@ -15,7 +15,7 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # The checks of every commit, on the oldest supported Python.
+  # The checks of every commit: `make test` on the newest supported Python, and all else on the oldest.
   checks:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -23,7 +23,11 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with:
+          # The last one becomes `python3`.
+          python-version: |
+            3.15
+            3.11
       - run: .ci/run
 
   # The Python of the images, and the other platforms that the pinned requirements cover.

@@ -17,5 +17,9 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with:
+          # The last one becomes `python3`.
+          python-version: |
+            3.15
+            3.11
       - run: make check-all

@@ -4,6 +4,7 @@ import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from importlib.util import find_spec
 
 from cart.domain import Cart, Edit, already_ordered_error
 from cart.orders import order_matches, place_order
@@ -11,7 +12,7 @@ from cart.postgres import PostgresCartStore, purge_carts
 from cart.schemas import CartOut, CheckoutIn, EditsIn
 from cart.service import service
 from cart.store import CartKey, CartStore, Consistency
-from dockyard import InDoubtError, ServiceContext, Transaction, UnavailableError
+from dockyard import InDoubtError, ServiceContext, StartupError, Transaction, UnavailableError
 from dockyard.db import PurgeTask
 from dockyard.resilience import RateLimitPolicy
 from shop.customers import current_customer_id
@@ -23,6 +24,8 @@ async def store(context: ServiceContext) -> AsyncIterator[CartStore]:
     if not service.settings.cassandra_hosts:
         yield PostgresCartStore()
         return
+    if find_spec("cassandra") is None:
+        raise StartupError("CASSANDRA_HOSTS is set, but the driver is missing: run `make install-cassandra-driver`")
     from cart.cassandra import open_store  # noqa: PLC0415  (load the driver only if it is used)
 
     async with open_store(service.settings, context.ids.new) as cassandra_store:

@@ -38,9 +38,11 @@ class Stage:
 
 DOCKER = Requirement("a Docker engine", "${DOCKER:-docker} info")
 JAVA = Requirement("Java 17 and Maven", "command -v java && command -v mvn")
+CURL = Requirement("curl", "command -v curl")
 NPM = Requirement("npm", "command -v npm")
 MICROMAMBA = Requirement("micromamba", "command -v micromamba")
 ACTIONLINT = Requirement("actionlint or micromamba", f"command -v actionlint || {MICROMAMBA.probe}")
+NEWEST_PYTHON = Requirement("the newest supported Python or micromamba", "make has-newest-python")
 
 PYTHON = ".venv/bin/python"
 PYTEST = f"{PYTHON} -m pytest"
@@ -85,6 +87,13 @@ CI_STAGES = (
         f"{CHECK_MANIFESTS} -m 'not sweep'",
         overlaps=True,
     ),
+    Stage(
+        "setup-newest",
+        "Install the environment of the stage `test`, with the newest Python",
+        "make newest-environment",
+        (NEWEST_PYTHON,),
+        overlaps=True,
+    ),
     Stage("types", "mypy in strict mode", "make types", overlaps=True),
     Stage(
         "contracts",
@@ -111,7 +120,11 @@ CI_STAGES = (
         "make pins-check",
         overlaps=True,
     ),
-    Stage("test", "The unit tests, and a test of each guarantee and pattern on real servers", "make test"),
+    Stage(
+        "test",
+        "The unit tests, and a test of each guarantee and pattern on real servers, with the newest Python if installed",
+        "make test WARNINGS= $(if [ -f .venv/newest/.installed ]; then echo VENV=.venv/newest; fi)",
+    ),
     Stage("costs", "The counts of a saga, an order and the idle shop have not risen", "make costs"),
     Stage(
         "test-rest",
@@ -141,7 +154,14 @@ SLOW_STAGES = (
         "The travel example and a generated project, from the wheel, and the CLI with an existing application",
         f"make wheel-environment && {PYTEST} tests/examples/travel_checks.py tests/examples/generator_checks.py"
         " tests/examples/existing_app_checks.py",
-        (Requirement("curl", "command -v curl"),),
+        (CURL,),
+    ),
+    Stage(
+        "stranger",
+        "The README and its patterns in a fresh clone, as an ordinary user with the newest Python and no servers",
+        f"{PYTEST} --verbose tests/e2e/stranger_checks.py",
+        (NEWEST_PYTHON, CURL),
+        timeout_minutes=60,
     ),
     Stage("tutorial", "The tutorial, in an empty directory", f"{PYTEST} tests/examples/tutorial_checks.py"),
     Stage(

@@ -27,6 +27,8 @@ ADDRESS = re.compile(r"127\.0\.0\.1:(?P<port>[89]10\d)")
 ORDER_ID = re.compile(r"\bord_\w+")
 ASSIGNMENT = re.compile(r"(?P<name>[A-Z_]+)=\$\((?P<command>[^)]+)\)\s*(#.*)?")
 COMMAND_TIMEOUT_SECONDS = 900
+# The README says in its text that this exits with 1. Other pages say so in a comment.
+REJECTED_ORDER = "dockyard order place lamp=1 --zone AQ"
 # Blocks that call these programs need Docker or a cluster, so tests/deploy runs them.
 DEPLOYMENT_PROGRAMS = ("docker", "kubectl")
 # Spans and log lines arrive in the background, so the output of these commands grows for a while.
@@ -86,14 +88,15 @@ class DocumentedCommandRunner:
             timeout=COMMAND_TIMEOUT_SECONDS,
             check=False,
         )
-        assert result.returncode == (1 if "# exit code 1" in command else 0), f"{command}\n{result.stdout}"
+        exit_code = 1 if "# exit code 1" in command or command == REJECTED_ORDER else 0
+        assert result.returncode == exit_code, f"{command}\n{result.stdout}"
         if re.search("order place|Idempotency-Key", command) and (placed := ORDER_ID.search(result.stdout)):
             self.order_id = placed[0]
         return result.stdout
 
     def follow(self, page: str) -> None:
         """Run a Markdown page's shell blocks in order and check their output, skipping Docker and kubectl blocks."""
-        local = [block for block in blocks(page) if not any(map(block.calls, DEPLOYMENT_PROGRAMS))]
+        local = local_blocks(page)
         assert local, f"{page} has no commands"
         for block in local:
             self.check(block.commands, [line.replace("ORDER_ID", self.order_id) for line in block.output])
@@ -127,6 +130,10 @@ def blocks(page: str) -> list[MarkdownCommandBlock]:
         MarkdownCommandBlock(split_commands(match["commands"]), (match["output"] or "").splitlines())
         for match in BLOCK.finditer((ROOT / page).read_text())
     ]
+
+
+def local_blocks(page: str) -> list[MarkdownCommandBlock]:
+    return [block for block in blocks(page) if not any(map(block.calls, DEPLOYMENT_PROGRAMS))]
 
 
 def split_commands(text: str) -> list[str]:
@@ -175,7 +182,7 @@ def shell(server_directory: Path) -> Iterator[DocumentedCommandRunner]:
 
 @pytest.mark.sweep
 def test_the_readmes_commands_print_the_documented_output(shell: DocumentedCommandRunner) -> None:
-    demo, order, api = (block for block in blocks("README.md") if not any(map(block.calls, DEPLOYMENT_PROGRAMS)))
+    demo, order, api = local_blocks("README.md")
     shell.check(demo.commands, demo.output)
     assert missing_from_run(order.output, "".join(map(shell.run, order.commands))) == []
     shell.check(["dockyard trace"], ["POST /v1/orders", "compensate charge", "compensate deduct-stock"])
@@ -220,7 +227,13 @@ def test_authentication_and_tracing_commands_work(shell: DocumentedCommandRunner
 def test_the_quick_start_begins_with_the_demo_and_the_tests() -> None:
     first_block = BLOCK.search((ROOT / "README.md").read_text().partition("\n## Quick start\n")[2])
     assert first_block
-    assert re.fullmatch(r"make demo +# .*\d minutes.*\nmake test +# .*\d minutes.*\n", first_block["commands"])
+    assert first_block["commands"] == "make demo\nmake test\n"
+
+
+def test_the_readmes_commands_have_no_comments_or_placeholders() -> None:
+    """An interactive zsh, the default shell of macOS, passes a pasted comment to the command as arguments."""
+    commands = [command for block in blocks("README.md") for command in block.commands]
+    assert [command for command in commands if re.search("#|ORDER_ID", command)] == []
 
 
 def test_each_pattern_has_a_short_chapter_and_a_short_example() -> None:
