@@ -1,6 +1,6 @@
 """Failpoints: named points in the code at which a test can crash the process to check its recovery.
 
-A module declares its failpoints on import. An unarmed failpoint costs two comparisons. The process is killed with
+A module declares its failpoints on import. An unarmed failpoint costs three comparisons. The process is killed with
 SIGKILL, so no handler runs and no buffer is flushed, as in a power failure. See docs/patterns.md.
 """
 
@@ -35,6 +35,7 @@ _declared: dict[str, None] = {}
 _armed: list[_ArmedFailpoint] = []
 # While a test records: one list, with the failpoints that the process has passed.
 _recordings: list[list[str]] = []
+_observers: list[Callable[[str], None]] = []
 
 
 def declare_failpoints(*names: str) -> None:
@@ -65,11 +66,18 @@ def record(*, is_on: bool) -> list[str]:
     return passed
 
 
+def observe(observer: Callable[[str], None]) -> None:
+    """Call a function with the name of each failpoint that the process passes. It may block or raise."""
+    _observers.append(observer)
+
+
 def failpoint(name: str) -> None:
     """Mark a named crash point, at which the process kills itself with SIGKILL if a test has asked for that.
 
     If several crash points are armed, the process passes the earlier ones in order and is killed at the last.
     """
+    for observer in _observers:
+        observer(name)
     if _recordings and len(_recordings[0]) < RECORDED_MAX:
         _recordings[0].append(name)
     if _armed and name == _armed[0].name:

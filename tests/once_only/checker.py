@@ -1,0 +1,157 @@
+"""The checker, which compares the effects of the plain system with what its clients were told."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import dropwhile
+from typing import NamedTuple
+
+from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of
+
+PHASES = {"do", "undo", "try", "confirm", "cancel"}
+ANNOUNCEMENT_EFFECTS = {"command", "timer", "subscriber", "projection", "do", "Stored", "on_abort", "undo", "Released"}
+# Why a saga may compensate. Any other code is that of a bug.
+FAILURE_CODES = {"as-ordered", "aborted", "hold-expired", "unavailable", "in-doubt"}
+
+
+class Effect(NamedTuple):
+    """A row that a handler has appended, or a request that the outside API has applied."""
+
+    at: datetime
+    id: str
+    step: str
+    what: str
+
+
+class StoredSaga(NamedTuple):
+    """A saga in the coordinator's database. `decisions` has the value that each commit has left in its row."""
+
+    id: str
+    key: str | None
+    outcome: str
+    failure_code: str | None
+    has_been_pending: list[str]
+    decisions: list[str]
+    ended_at: datetime | None
+
+
+@dataclass
+class Receipt:
+    """The responses that the client of an order has received."""
+
+    order: Order
+    saga_id: str = ""
+    state: str = ""
+    cancellation_state: str = ""
+    aborts: list[bool] = field(default_factory=list)
+
+
+@dataclass
+class History:
+    """Everything that the checker reads."""
+
+    shapes: Mapping[str, Shape]
+    receipts: Sequence[Receipt]
+    announcements: Sequence[str]
+    effects: Sequence[Effect]
+    sagas: Mapping[str, StoredSaga]
+
+
+def find_violations(history: History) -> Iterator[str]:
+    """Yield a message for each broken rule, in a history whose work has ended."""
+    effects: defaultdict[str, list[Effect]] = defaultdict(list)
+    for effect in sorted(history.effects):
+        effects[effect.id].append(effect)
+    for (subject, step, what), count in Counter(effect[1:] for effect in history.effects).items():
+        if count > 1:
+            yield f"{subject}: {step} {what} took effect {count} times"
+    for key, count in Counter(saga.key for saga in history.sagas.values() if saga.key).items():
+        if count > 1:
+            yield f"the key {key} started {count} sagas"
+    for subject in history.announcements:
+        if missing := ANNOUNCEMENT_EFFECTS - {effect.what for effect in effects[subject]}:
+            yield f"{subject}: {sorted(missing)} never took effect"
+    days = [int(effect.what) for effect in effects["schedule"]]
+    if days and days != list(range(days[0], days[-1] + 1)):
+        yield "the schedule did not run once for each day in turn"
+    for receipt in history.receipts:
+        shape, own = history.shapes[receipt.order.shape], effects[receipt.saga_id]
+        saga, cancellation = history.sagas[receipt.saga_id], history.sagas.get(f"{receipt.saga_id}/cancel")
+        problems = [*_check_outcome(receipt, saga, own), *_check_end(saga, cancellation, own)]
+        for step in shape.steps:
+            of_step = [effect for effect in own if effect.step.partition(":")[0] == step]
+            problems += [*_check_step(receipt, shape, step, of_step), *_check_hooks(saga, step, of_step)]
+        yield from (f"{saga.id}: {problem}; {shape}, {receipt}" for problem in problems)
+
+
+def _check_outcome(receipt: Receipt, saga: StoredSaga, effects: Sequence[Effect]) -> Iterator[str]:
+    order, is_completed, seen = receipt.order, receipt.state == "completed", {effect.what for effect in effects}
+    decisions = set(dropwhile(lambda decision: not decision, saga.decisions))
+    rules = {
+        "the client got another outcome than the stored one": receipt.state == saga.outcome,
+        "the command has no effect": order.is_direct or "command" in seen,
+        f"the decision has changed: {saga.decisions}": len(decisions) == 1,
+    }
+    if is_completed:
+        rules |= {
+            "completed without a decision to commit": "commit" in decisions,
+            "completed after an accepted abort": not (any(receipt.aborts) or order.aborted_at),
+            "completed after a rejection": not order.rejected_at,
+            "completed, but a hook reports a failure": seen.isdisjoint({"on_failure", "on_abort"}),
+            "the cancellation did not complete": not order.is_cancelled or receipt.cancellation_state == "completed",
+        }
+    else:
+        rules |= {
+            f"failed with the code {saga.failure_code}": saga.failure_code in FAILURE_CODES,
+            "`on_failure` is not the last effect": bool(effects) and effects[-1].what == "on_failure",
+            "`on_abort` has no effect": saga.failure_code != "aborted" or "on_abort" in seen,
+        }
+    yield from (message for message, holds in rules.items() if not holds)
+
+
+def _check_end(saga: StoredSaga, cancellation: StoredSaga | None, effects: Sequence[Effect]) -> Iterator[str]:
+    for effect in effects:
+        ended_at = (cancellation if cancellation and effect.what.endswith("undo") else saga).ended_at
+        if ended_at and effect.at > ended_at:
+            yield f"{effect.step} {effect.what} took effect after the end"
+
+
+def _check_step(receipt: Receipt, shape: Shape, step: str, effects: Sequence[Effect]) -> Iterator[str]:
+    """Check the phases of a step, or of each of its items. All holds of a saga must thus end in the same way."""
+    phases: defaultdict[str, list[str]] = defaultdict(list)
+    for effect in effects:
+        if effect.what in PHASES:
+            phases[effect.step].append(effect.what)
+    count = {Kind.ITEMS: len(ITEMS), Kind.WAIT: 0, Kind.SLEEP: 0}.get(kind_of(step), 1)
+    if len(phases) > count or (len(phases) < count and receipt.state == "completed"):
+        yield f"{step} has effects for {len(phases)} keys, and not for {count}"
+    expected = _expected_phases(receipt, shape, step)
+    yield from (f"{key} has {found}, and not {expected}" for key, found in phases.items() if found != expected)
+
+
+def _expected_phases(receipt: Receipt, shape: Shape, step: str) -> list[str]:
+    """Return the phases that a step must have if it has any."""
+    kind = kind_of(step)
+    has_two_phases = shape.mode != "saga" and kind in ACTIONS and step in shape.steps_before
+    is_prepared = has_two_phases and shape.mode == "twophase" and kind is not Kind.CHARGE
+    if receipt.state == "completed":
+        done = ["try", "confirm"] if has_two_phases and not is_prepared else ["do"]
+        return [*done, "undo"] if receipt.order.is_cancelled and kind in ACTIONS else done
+    if is_prepared or step not in shape.steps_before:
+        return []
+    if kind is Kind.UNCOMPENSATED:
+        return ["do"]
+    return ["try", "cancel"] if has_two_phases else ["do", "undo"]
+
+
+def _check_hooks(saga: StoredSaga, step: str, effects: Sequence[Effect]) -> Iterator[str]:
+    seen, required = {effect.what for effect in effects}, set()
+    if kind_of(step) is Kind.CHARGE:
+        calls = {"call" if phase in {"do", "try"} else phase for phase in seen & PHASES}
+        calls |= {what.split()[1] for what in seen - PHASES}
+        required = {f"{hook} {call}" for call in calls for hook in ("before", "after")}
+    elif kind_of(step) is Kind.REVIEW and "do" in seen:
+        required = {"on_pending of the action", *(["on_pending of the saga"] if step in saga.has_been_pending else [])}
+    if missing := required - seen:
+        yield f"the hooks {sorted(missing)} of {step} have no effect"

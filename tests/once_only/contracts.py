@@ -1,0 +1,73 @@
+"""What the two services of the plain system share.
+
+Every handler and hook appends a row to the table `effects`, and none protects itself against a repeat.
+"""
+
+import os
+import socket
+
+import httpx
+from pydantic import BaseModel
+from sqlalchemy import text
+
+from dockyard import Action, ExternalCall, InDoubtError, RejectedError, Topic, Transaction
+
+SEED_ENV, FAILPOINT_PORT_ENV = "PLAIN_SEED", "PLAIN_FAILPOINT_PORT"
+CALL_TIMEOUT_SECONDS = 1.5
+LOSE_RESPONSE = b"L"
+
+INSERT_EFFECT = text("INSERT INTO effects (id, step, what) VALUES (:id, :step, :what)")
+
+
+class Work(BaseModel):
+    name: str = ""
+    is_rejected: bool = False
+
+
+class Announced(BaseModel):
+    pass
+
+
+class Withdrawn(BaseModel):
+    pass
+
+
+class Stored(BaseModel):
+    pass
+
+
+class Refused(BaseModel):
+    pass
+
+
+class Released(BaseModel):
+    pass
+
+
+STORE, CHARGE, REVIEW = (Action("depot", name, request=Work, result=Work) for name in ("store", "charge", "review"))
+NEWS = Topic("news", events=[Announced, Withdrawn], publishers=["desk"], subscribers=["depot"])
+NOTICES = Topic("notices", events=[Work], publishers=["desk"], subscribers=["depot"])
+STOCK = Topic("stock", events=[Stored, Refused, Released], publishers=["depot"], subscribers=["desk"])
+
+
+async def append(tx: Transaction, what: str, *, subject: str = "", step: str = "") -> None:
+    await tx.session.execute(INSERT_EFFECT, {"id": subject or tx.id, "step": step or tx.step, "what": what})
+
+
+def accept(work: Work) -> Work:
+    if work.is_rejected:
+        raise RejectedError("the order asks for a rejection", code="as-ordered")
+    return work
+
+
+async def call_outside(client: httpx.AsyncClient, call: ExternalCall, what: str) -> None:
+    headers = {"Idempotency-Key": call.idempotency_key}
+    (await client.post("/effects", json=[call.transaction_id, call.step, what], headers=headers)).raise_for_status()
+
+
+def report_failpoint(name: str) -> None:
+    """Block this process until the test has decided what happens at a failpoint."""
+    with socket.create_connection(("127.0.0.1", int(os.environ[FAILPOINT_PORT_ENV]))) as connection:
+        connection.sendall(f"{os.getpid()} {name}\n".encode())
+        if connection.recv(1) == LOSE_RESPONSE:
+            raise InDoubtError("the response was lost")

@@ -1,0 +1,96 @@
+"""The participant of the plain system: actions, their hooks, choreography rules and subscribers."""
+
+from datetime import timedelta
+from typing import Any
+
+from dockyard import ExternalCall, PendingError, Service, Transaction
+from dockyard.choreography import ActionRule, CompensationRule, Publish
+from dockyard.process import failpoints
+from tests.once_only import contracts
+from tests.once_only.contracts import CALL_TIMEOUT_SECONDS, NEWS, STOCK, STORE, Work, accept, append, call_outside
+
+failpoints.observe(contracts.report_failpoint)
+service = Service("depot")
+service.publishes(STOCK)
+outside = service.http_client("outside")
+
+
+def appending(what: str) -> Any:
+    async def handler(tx: Transaction, argument: object) -> None:
+        await append(tx, what)
+
+    return handler
+
+
+def calling(what: str) -> Any:
+    async def function(call: ExternalCall, work: Work) -> None:
+        await call_outside(outside(), call, what)
+
+    return function
+
+
+@service.action(STORE)
+async def store(tx: Transaction, work: Work) -> Work:
+    await append(tx, "do")
+    return accept(work)
+
+
+@store.try_
+async def hold(tx: Transaction, work: Work) -> Work:
+    await append(tx, "try")
+    return accept(work)
+
+
+store.compensate(appending("undo"))
+store.confirm(appending("confirm"))
+store.cancel(appending("cancel"))
+
+
+@service.external_action(contracts.CHARGE, timeout_seconds=CALL_TIMEOUT_SECONDS)
+async def charge(call: ExternalCall, work: Work) -> Work:
+    accept(work)
+    await call_outside(outside(), call, "do")
+    return work
+
+
+@charge.try_
+async def authorise(call: ExternalCall, work: Work) -> Work:
+    accept(work)
+    await call_outside(outside(), call, "try")
+    return work
+
+
+charge.before(appending("before call"))
+charge.after(appending("after call"))
+for phase, declare in {"undo": charge.compensate, "confirm": charge.confirm, "cancel": charge.cancel}.items():
+    declared = declare(calling(phase))
+    declared.before(appending(f"before {phase}"))
+    declared.after(appending(f"after {phase}"))
+
+
+@service.external_action(contracts.REVIEW, timeout_seconds=CALL_TIMEOUT_SECONDS)
+async def review(call: ExternalCall, work: Work) -> Work:
+    accept(work)
+    await call_outside(outside(), call, "do")
+    raise PendingError("under review", timeout=timedelta(hours=1), reference="review", retry_after_seconds=0.2)
+
+
+@review.poll
+async def read_review(call: ExternalCall, work: Work) -> Work:
+    return work
+
+
+review.on_pending(appending("on_pending of the action"))
+review.cancel_pending(calling("cancel_pending"))
+review.compensate(calling("undo"))
+
+stored: Publish[Any, Any] = Publish(STOCK, contracts.Stored, lambda *_: contracts.Stored())
+released: Publish[Any, Any] = Publish(STOCK, contracts.Released, lambda *_: contracts.Released())
+service.choreography(
+    [
+        ActionRule(NEWS, contracts.Announced, STORE, request=lambda _: Work(), on_success=stored),
+        CompensationRule(NEWS, contracts.Withdrawn, STORE, on_success=released),
+    ],
+    coordinator="desk",
+)
+service.subscribe(contracts.NOTICES, Work)(appending("subscriber"))

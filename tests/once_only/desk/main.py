@@ -1,0 +1,244 @@
+"""The coordinator of the plain system: sagas, commands, a timer, a schedule, a tracker and a projection."""
+
+import os
+from contextlib import nullcontext
+from datetime import datetime, timedelta
+from typing import Any
+
+from fastapi import APIRouter, Security
+from sqlalchemy import Column, MetaData, Table, Text, text
+from sqlalchemy.ext.asyncio import AsyncSession
+
+from dockyard import (
+    Aggregate,
+    ExternalCall,
+    IdempotencyKey,
+    RecordedEvent,
+    RejectedError,
+    Saga,
+    SagaRun,
+    Service,
+    Transaction,
+    anonymous,
+)
+from dockyard.choreography import ChoreographyTracker, TrackedStep
+from dockyard.process import failpoints
+from tests.once_only import contracts
+from tests.once_only.contracts import CALL_TIMEOUT_SECONDS, NEWS, NOTICES, STOCK, Work, accept, append, call_outside
+from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of, list_shapes
+
+HAS_RUN = text("SELECT true FROM effects WHERE id = :id AND step = :step")
+MOMENT = timedelta(seconds=0.2)
+
+failpoints.observe(contracts.report_failpoint)
+service = Service("desk")
+service.publishes(NEWS, NOTICES)
+outside = service.http_client("outside")
+waits: dict[str, Any] = {}
+
+
+def work_for(run: SagaRun[Order], step: str) -> Work:
+    return Work(is_rejected=run.input.rejected_at == step)
+
+
+async def do_locally(tx: Transaction, run: SagaRun[Order]) -> None:
+    await append(tx, "do")
+    accept(work_for(run, tx.step))
+    if run.input.aborted_at == tx.step:
+        await abort(tx, run.id)
+
+
+async def undo_locally(tx: Transaction, run: SagaRun[Order], result: None) -> None:
+    await append(tx, "undo")
+
+
+async def local_0(tx: Transaction, run: SagaRun[Order]) -> None:
+    if run.input.rejects_repeat and await tx.session.scalar(HAS_RUN, {"id": tx.id, "step": tx.step}):
+        raise RejectedError("the order is no longer pending", code="repeated")
+    await do_locally(tx, run)
+
+
+async def do_outside(call: ExternalCall, run: SagaRun[Order]) -> None:
+    accept(work_for(run, call.step))
+    await call_outside(outside(), call, "do")
+
+
+async def undo_outside(call: ExternalCall, run: SagaRun[Order], result: None) -> None:
+    await call_outside(outside(), call, "undo")
+
+
+async def on_failure(tx: Transaction, run: SagaRun[Order]) -> None:
+    await append(tx, "on_failure")
+
+
+async def on_abort(tx: Transaction, run: SagaRun[Order]) -> None:
+    await append(tx, "on_abort")
+
+
+def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
+    kind, is_pivot = kind_of(name), name == shape.pivot
+    options: dict[str, Any] = {"name": name, "timeout_seconds": CALL_TIMEOUT_SECONDS}
+
+    def list_items(run: SagaRun[Order]) -> list[Work]:
+        """Return other items in each process, so that a second evaluation would show. Only the last may be rejected."""
+        is_rejected = work_for(run, name).is_rejected
+        return [Work(name=f"{item}{os.getpid()}", is_rejected=is_rejected and item == ITEMS[-1]) for item in ITEMS]
+
+    async def on_pending(tx: Transaction, run: SagaRun[Order], pending: object) -> None:
+        await append(tx, "on_pending of the saga", step=name)
+
+    if kind is Kind.LOCAL and is_pivot:
+        saga.pivot(local_0)
+    elif kind in {Kind.LOCAL, Kind.UNCOMPENSATED}:
+        local = saga.local(name=name, compensate=kind is Kind.LOCAL)(do_locally)
+        if kind is Kind.LOCAL and name in shape.steps_before:
+            local.compensate(undo_locally)
+    elif kind is Kind.OUTSIDE:
+        external = saga.external(name=name, pivot=is_pivot, timeout_seconds=CALL_TIMEOUT_SECONDS)(do_outside)
+        if name in shape.steps_before:
+            external.compensate(undo_outside)
+    elif kind is Kind.ITEMS:
+        saga.for_each(ACTIONS[kind], list_items, key=lambda work: work.name, items_max=len(ITEMS), **options)
+    elif kind is Kind.WAIT:
+        waits[name] = saga.wait(name, signal=Work, timeout=timedelta(hours=1), when=lambda run: True)
+    elif kind is Kind.SLEEP:
+        saga.sleep(name, MOMENT)
+    else:
+        hook = on_pending if kind is Kind.REVIEW else None
+        saga.step(ACTIONS[kind], lambda run: work_for(run, name), pivot=is_pivot, on_pending=hook, **options)
+
+
+def declare(name: str, shape: Shape) -> Saga[Order]:
+    saga = Saga(name, input=Order)
+    for group in f"{shape.before} {shape.pivot} {shape.after}".split():
+        with saga.parallel() if "+" in group else nullcontext():
+            for step in group.split("+"):
+                add_step(saga, shape, step)
+    saga.on_failure(on_failure)
+    saga.on_abort(on_abort)
+    if shape.mode == "saga":
+        return saga
+    return saga.as_tcc() if shape.mode == "tcc" else saga.as_two_phase()
+
+
+def declare_cancellation(name: str, shape: Shape) -> Saga[Work]:
+    saga = Saga(f"cancel-{name}", input=Work)
+    actions = {ACTIONS[kind].name: ACTIONS[kind] for kind in map(kind_of, shape.steps) if kind in ACTIONS}
+    for index, action in enumerate(actions.values()):
+        saga.undo(action, pivot=index == 0, timeout_seconds=CALL_TIMEOUT_SECONDS)
+    return saga
+
+
+shapes = list_shapes(int(os.environ.get(contracts.SEED_ENV, "0")))
+declared = {name: declare(name, shape) for name, shape in shapes.items()}
+cancellations = {name: declare_cancellation(name, shape) for name, shape in shapes.items() if shape.is_cancellable}
+# No event completes this choreography, so its deadline aborts it.
+tracker = ChoreographyTracker(
+    "announcement",
+    start_event=contracts.Announced,
+    abort_event=contracts.Withdrawn,
+    steps=[TrackedStep(contracts.STORE, contracts.Stored, contracts.Refused, contracts.Released)],
+    timeout_seconds=1,
+)
+sagas = service.coordinator(*declared.values(), *cancellations.values(), choreographies=[tracker])
+
+
+async def abort(tx: Transaction, saga_id: str) -> bool:
+    return await sagas.abort(tx, saga_id, "aborted", "the client has withdrawn the order")
+
+
+@service.command()
+async def place(tx: Transaction, order: Order) -> Work:
+    saga_id = tx.new_id("saga")
+    await append(tx, "command", subject=saga_id)
+    sagas.start(tx, declared[order.shape], saga_id, order)
+    return Work(name=saga_id)
+
+
+class Announcement(Aggregate, events=[contracts.Announced]):
+    def apply(self, event: object) -> None:
+        pass
+
+
+@service.command()
+async def announce(tx: Transaction, work: Work) -> None:
+    await append(tx, "command", subject=work.name)
+    tx.publish(NEWS, contracts.Announced(), key=work.name)
+    tx.publish(NOTICES, work, key=work.name)
+    tracker.start(tx, work.name)
+    tx.schedule(remind, work, after=MOMENT, key=work.name)
+    tx.add(announcement := Announcement(work.name))
+    announcement.record(contracts.Announced())
+
+
+@service.command()
+async def remind(tx: Transaction, work: Work) -> None:
+    await append(tx, "timer")
+
+
+@service.schedule("0 0 * * *")
+async def close_day(tx: Transaction, due_at: datetime) -> None:
+    await append(tx, str(due_at.toordinal()), subject="schedule")
+
+
+@tracker.on_abort
+async def withdraw(tx: Transaction, failure: object) -> None:
+    await append(tx, "on_abort")
+    tx.publish(NEWS, contracts.Withdrawn())
+
+
+@service.subscribe(STOCK, *STOCK.events, tracker=tracker)
+async def follow(tx: Transaction, event: object) -> None:
+    await append(tx, type(event).__name__)
+    if isinstance(event, contracts.Released):
+        tracker.end(tx, tx.id, "withdrawn")
+
+
+projected = Table("projected", MetaData(), Column("id", Text))
+
+
+@service.projection(of=Announcement, tables=[projected])
+async def announcements(session: AsyncSession, event: RecordedEvent) -> None:
+    await session.execute(projected.insert().values(id=event.aggregate_id))
+
+
+routes = APIRouter(dependencies=[Security(anonymous)])
+
+
+@routes.post("/announcements")
+async def post_announcement(work: Work, key: IdempotencyKey) -> None:
+    await announce(work, key=key)
+
+
+@routes.post("/orders")
+async def post_order(order: Order, key: IdempotencyKey) -> str:
+    if order.is_direct:
+        return (await sagas.run(declared[order.shape], order, key=key, wait_seconds=0)).saga_id
+    return (await place(order, key=key)).name
+
+
+@routes.post("/status/{saga_id:path}")
+async def read_status(saga_id: str) -> tuple[str, list[str]]:
+    status = await sagas.wait(saga_id, 0.5)
+    return status.state, [pending.step for pending in status.pending if pending.step in waits]
+
+
+@routes.post("/signal/{saga_id}/{wait}")
+async def post_signal(saga_id: str, wait: str) -> str:
+    async with service.transaction() as tx:
+        return await sagas.signal(tx, saga_id, waits[wait], Work())
+
+
+@routes.post("/abort/{saga_id}")
+async def post_abort(saga_id: str) -> bool:
+    async with service.transaction() as tx:
+        return await abort(tx, saga_id)
+
+
+@routes.post("/cancel/{saga_id}/{shape}")
+async def post_cancellation(saga_id: str, shape: str) -> None:
+    async with service.transaction() as tx:
+        sagas.start(tx, cancellations[shape], f"{saga_id}/cancel", Work())
+
+
+service.app.include_router(routes)

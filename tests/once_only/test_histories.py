@@ -1,0 +1,86 @@
+"""Random histories of the plain system: many generated sagas at once, under overlapping faults.
+
+A seed fixes the declarations, the orders and the faults, but not the timing of the processes.
+"""
+
+import asyncio
+import os
+import random  # noqa: TID251  (a history must follow from its seed)
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import count
+
+import pytest
+
+from dockyard.clock import SystemClock
+from tests.conftest import PlatformFactory
+from tests.once_only.shapes import generate_order
+from tests.once_only.system import REPLICAS, PlainSystem, run_plain_system
+
+SEED = int(os.environ.get("DOCKYARD_SEED", "0"))
+# By default, there is one round.
+SECONDS = float(os.environ.get("DOCKYARD_HISTORY_SECONDS", "0"))
+SECONDS_PER_SEED = 300
+ORDERS_PER_ROUND, ANNOUNCEMENTS_PER_ROUND = 30, 3
+# The orders and the faults of a round begin within this time.
+ROUND_SECONDS = 4
+FAULT_SECONDS_MAX = 8
+
+
+async def inject(system: PlainSystem, replica: str, fault: str, seconds: float) -> None:
+    match fault:
+        case "kill":
+            await system.kill(replica)
+        case "restart":
+            await asyncio.to_thread(system.platform.restart, replica)
+        case "pause":
+            with system.paused(replica):
+                await asyncio.sleep(seconds)
+        case "stall" | "cut":
+            link = system.links[replica]
+            await (link.freeze() if fault == "stall" else link.cut())
+            await asyncio.sleep(seconds)
+            await link.open()
+
+
+async def start_after(seconds: float, work: Callable[[], Awaitable[None]]) -> None:
+    await asyncio.sleep(seconds)
+    await work()
+
+
+async def run_round(system: PlainSystem, choices: random.Random) -> None:
+    outside = random.Random(choices.random())  # noqa: S311
+    system.outside.choose_fault = lambda: outside.choice(["refuse", "fail", "delay", *[""] * 17])
+    receipts = [system.new_receipt(generate_order(choices, system.shapes)) for _ in range(ORDERS_PER_ROUND)]
+    # Without replacement, because the supervisor takes one request to restart at a time.
+    faults = choices.sample(["kill", "kill", "restart", "pause", "pause", "stall", "stall", "cut"], 3)
+    victims, desks = choices.sample(REPLICAS, choices.randint(1, len(faults))), REPLICAS[:2]
+    events = [
+        *(partial(system.place, receipt, choices.choice(desks)) for receipt in receipts),
+        *(partial(system.announce, choices.choice(desks)) for _ in range(ANNOUNCEMENTS_PER_ROUND)),
+        *(partial(system.abort, receipt, choices.choice(desks)) for receipt in receipts if choices.random() < 0.3),
+        *(
+            partial(inject, system, victim, fault, choices.uniform(0, FAULT_SECONDS_MAX))
+            for victim, fault in zip(victims, faults, strict=False)
+        ),
+    ]
+    async with system.working() as group:
+        for event in events:
+            group.create_task(start_after(choices.uniform(0, ROUND_SECONDS), event))
+    print(dict(zip(victims, faults, strict=False)), dict(Counter(receipt.state for receipt in receipts)))
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + max(1, round(SECONDS / SECONDS_PER_SEED))))
+async def test_a_random_history_leaves_each_effect_once(start_platform: PlatformFactory, seed: int) -> None:
+    choices, clock = random.Random(seed), SystemClock()  # noqa: S311
+    async with run_plain_system(start_platform, seed) as system:
+        await system.add_links()
+        ends_at = clock.monotonic() + min(SECONDS, SECONDS_PER_SEED)
+        for number in count(1):
+            print(f"seed {seed}, round {number}:", end=" ")
+            await run_round(system, choices)
+            violations = await system.find_new_violations()
+            assert not violations, "\n".join(violations)
+            if clock.monotonic() >= ends_at:
+                break
