@@ -146,6 +146,7 @@ SUMMARY_SECTIONS = {
 # The slowest tests run first, so that the workers finish at about the same time. The rest keep their order.
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
+    "tests/once_only/",
     "tests/faults/",
     "tests/integration/coordination/test_three_d_secure",
     "tests/integration/coordination/",

@@ -62,7 +62,7 @@ CHECK_MANIFESTS = (
     " tests/deploy/kubernetes_manifest_checks.py tests/deploy/kubernetes_chart_checks.py"
 )
 # Naming the files saves importing all the others.
-SWEEP = f"{PARALLEL_PYTEST} -m sweep $(grep -rl --include='test_*.py' mark.sweep tests)"
+SWEEP = f"{PARALLEL_PYTEST} -m sweep $(grep -rl --include='test_*.py' --exclude-dir=once_only mark.sweep tests)"
 CHECK = ".venv/bin/dockyard check"
 SIMULATE = f"{PARALLEL_PYTEST} --quiet tests/simulation/saga_fault_seed_sweep.py"
 
@@ -141,6 +141,18 @@ SLOW_STAGES = (
         "The other crash points, faults and cases, the README's commands, and slow tests of the tooling",
         f"make .venv/generator/bin/openapi-python-client && {SWEEP}",
         timeout_minutes=120,
+    ),
+    Stage(
+        "once-only",
+        "Plain handlers, with a kill, a pause, an abort and a lost response at every failpoint",
+        f"{PYTEST} --numprocesses auto --dist worksteal tests/once_only/test_sweep.py",
+        timeout_minutes=120,
+    ),
+    Stage(
+        "histories",
+        "Plain handlers in generated sagas, under random faults for 30 minutes",
+        f"DOCKYARD_HISTORY_SECONDS=${{DOCKYARD_HISTORY_SECONDS:-1800}} {PYTEST} -s tests/once_only/test_histories.py",
+        timeout_minutes=60,
     ),
     Stage("manifest-scans", "The other schema versions and checkov scans", f"{CHECK_MANIFESTS} -m sweep"),
     Stage("mutants", "Each injected bug must fail a test", f"{PYTHON} -m tests.mutants", timeout_minutes=90),

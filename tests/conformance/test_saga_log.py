@@ -26,6 +26,7 @@ from dockyard.saga.log import (
     WAITING,
     AppendResult,
     LogAppendRequest,
+    LogConflictError,
     LogRecord,
     Room,
     SagaInstance,
@@ -57,7 +58,7 @@ from dockyard.saga.log_entries import (
     UndoFailed,
     WokeUp,
 )
-from dockyard.saga.postgres_log import PostgresSagaLog, append_records, insert_sagas
+from dockyard.saga.postgres_log import PostgresSagaLog, append_records, hold_ownership, insert_sagas
 from dockyard.saga.run import Failure
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.waits import SignalOutcome
@@ -536,6 +537,24 @@ async def test_a_write_does_not_wait_for_a_locked_saga(database: Database) -> No
             "o3": Verdict.CONFLICT,
         }
     assert not await refused(log, *appends)
+
+
+async def test_a_local_step_in_progress_delays_only_a_takeover_and_the_end(database: Database) -> None:
+    log = PostgresSagaLog(database)
+    await _make_starter(database)([instance("o1")])
+    await log.write([log_append("o1", Started(), owner_token=7)])
+    takeover = log_append("o1", TakenOver("run_2"), after=2, owner_token=9)
+    async with rolled_back(database) as connection:
+        await hold_ownership(connection, {"o1": 7})
+        assert not await refused(log, log_append("o1", StepDone("parallel"), after=1, owner_token=7))
+        for delayed in (takeover, log_append("o1", Ended("compensated"), after=2, owner_token=7)):
+            assert await refused(log, delayed) == {"o1": Verdict.LOCKED}
+
+    for write, token in ((takeover, 7), (log_append("o1", Ended("compensated"), after=3, owner_token=9), 9)):
+        assert not await refused(log, write)
+        async with rolled_back(database) as connection:
+            with pytest.raises(LogConflictError):
+                await hold_ownership(connection, {"o1": token})
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:

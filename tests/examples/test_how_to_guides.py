@@ -20,7 +20,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.testing.running_system import run_system
 from dockyard_cli.cli import load_all_commands
 from dockyard_cli.system import System
-from examples.how_to import outside_api, pending_api, published_events, stored_events, webhooks
+from examples.how_to import external_step, outside_api, pending_api, published_events, stored_events, webhooks
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import TRAVEL, copy_travel
@@ -79,6 +79,32 @@ def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
             system.audit()
 
             assert [trips.get(f"/trips/{trip_id}").json()["price"] for trip_id in (old_id, *new_ids)] == [600, 640, 640]
+
+
+@pytest.mark.parametrize(("status", "changes"), [(200, ["activation"]), (422, ["activation", "closure"])])
+async def test_an_external_step_closes_a_card_that_cannot_be_activated(
+    make_database: DatabaseFactory, status: int, changes: list[str]
+) -> None:
+    issuer, requested = FastAPI(), []
+
+    @issuer.post("/cards")
+    async def issue(idempotency_key: Annotated[str, Header()]) -> dict[str, str]:
+        return {"id": "c7"}
+
+    @issuer.put("/cards/c7/{change}")
+    async def update(change: str) -> Response:
+        requested.append(change)
+        return Response(status_code=status if change == "activation" else 200)
+
+    url = await framework_database(make_database)
+    async with (
+        serve_http(issuer) as client,
+        run_service(external_step.service, url, peers={"issuer": str(client.base_url)}, background_tasks=True),
+    ):
+        account = await external_step.open_account(external_step.Application(holder_id="ada", limit=9), key="first")
+        await external_step.sagas.wait(account.id, WAIT_TIMEOUT_SECONDS)
+
+    assert requested == changes
 
 
 async def test_an_old_stored_event_is_upcast(make_database: DatabaseFactory) -> None:

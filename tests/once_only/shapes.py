@@ -86,7 +86,10 @@ def kind_of(step: str) -> Kind:
     return Kind(step.partition("-")[0])
 
 
-def list_shapes(seed: int) -> dict[str, Shape]:
+def list_shapes(seed: str) -> dict[str, Shape]:
+    """Return the fixed shapes, and generated ones unless the seed is empty."""
+    if not seed:
+        return FIXED_SHAPES
     choices = random.Random(seed)  # noqa: S311
     return FIXED_SHAPES | {f"generated-{number}": _generate_shape(choices) for number in range(GENERATED_COUNT)}
 

@@ -119,13 +119,13 @@ class PlainSystem:
 
     platform: LocalPlatform
 
-    def __init__(self, stack: AsyncExitStack, seed: int) -> None:
+    def __init__(self, stack: AsyncExitStack, seed: str) -> None:
         self.shapes = list_shapes(seed)
         self.outside = OutsideApi()
         self.on_failpoint: FailpointHandler | None = None
         self.links: dict[str, FaultProxy] = {}
         self._stack = stack
-        self._variables = {SEED_ENV: str(seed)}
+        self._variables = {SEED_ENV: seed}
         self._pools: dict[str, Any] = {}
         self._client = httpx.AsyncClient(timeout=REQUEST_TIMEOUT_SECONDS)
         self._urls: dict[str, str] = {}
@@ -275,7 +275,7 @@ def other_desk(replica: str) -> str:
 
 
 @asynccontextmanager
-async def run_plain_system(start_platform: PlatformFactory, seed: int = 0) -> AsyncIterator[PlainSystem]:
+async def run_plain_system(start_platform: PlatformFactory, seed: str = "") -> AsyncIterator[PlainSystem]:
     """Run the system with the sagas of a seed. After the block, the audit and the checker must find nothing."""
     async with AsyncExitStack() as stack:
         system = PlainSystem(stack, seed)

@@ -7,9 +7,8 @@ Inputs:
     STEP RESULT           Respond to an action: `done`, `rejected CODE`, `unavailable`, `no-response` or `in-doubt`.
                           `rejected CODE unstored` is a rejection that the participant has not stored.
                           Respond to a compensation: `undone`, `unavailable` or `in-doubt`.
-    flush                 Make the buffered log entries durable, as the executor does periodically.
     cancel REASON         Request cancellation, as a customer does.
-    crash                 Crash the process, which loses the buffered log entries.
+    crash                 Crash the process, which loses the responses to the commands in flight.
     take over             Continue from the durable log in another process.
     resume OPERATOR       Resume a parked saga.
     skip STEP OPERATOR    Mark a step of a parked saga as done or compensated.
@@ -50,6 +49,7 @@ from dockyard.saga.state_machine import (
     fold,
     next_instructions,
     skippable_steps,
+    steps_in_flight,
 )
 from tests.unit.saga.step_builders import remote, step
 
@@ -60,7 +60,6 @@ class SagaTranscriptInterpreter:
     def __init__(self) -> None:
         self._saga = SagaPlan("none", (step("none"),))
         self._log: list[AnyLogEntry] = []
-        self._saved = 0
         self._pending: dict[str, DoStepInstruction | UndoStepInstruction] = {}
         self._results: list[AnyLogEntry] = []
 
@@ -73,13 +72,11 @@ class SagaTranscriptInterpreter:
 
     def _handle_input(self, input_line: str) -> list[str]:
         match input_line.split():
-            case ["flush"]:
-                self._saved = len(self._log)
-                return []
             case ["crash"]:
-                return self._crash()
+                self._pending, self._results = {}, []
+                return []
             case ["take", "over"]:
-                return self._append_durably(TakenOver("another process"))
+                return self._append_durably(TakenOver("another process", steps_in_flight(self._saga, self._state())))
             case ["resume", operator]:
                 return self._append_durably(Resumed(operator, "fixed it"))
             case ["skip", step, operator]:
@@ -105,15 +102,8 @@ class SagaTranscriptInterpreter:
         self._results = []
         return self._advance()
 
-    def _crash(self) -> list[str]:
-        lost = self._log[self._saved :]
-        del self._log[self._saved :]
-        self._pending, self._results = {}, []
-        return [f"lost log entries: {', '.join(_describe_entry(entry) for entry in lost) or 'none'}"]
-
     def _append_durably(self, entry: AnyLogEntry) -> list[str]:
         self._log.append(entry)
-        self._saved = len(self._log)
         return [f"== {_describe_entry(entry)}", *self._advance()]
 
     def _advance(self) -> list[str]:

@@ -384,9 +384,9 @@ def _action_status(target: SagaTarget, step: Step) -> StepStatus:
         return "failed"
     if state.undo is None and state.outcome is None:
         return "pending" if progress.pending else "waiting"
-    if progress.in_doubt:
+    if progress.has_deadline:
         return "abandoned"
-    return "unknown" if state.log_may_lag and step.kind is StepKind.COMPENSATABLE else "not-run"
+    return "unknown" if progress.in_doubt else "not-run"
 
 
 def _compensation_status(target: SagaTarget, step: Step) -> StepStatus | None:

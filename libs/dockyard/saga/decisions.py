@@ -29,7 +29,7 @@ WITHDRAW = text("UPDATE dockyard.sagas SET decision = '' WHERE saga_id = ANY(:sa
 LOCK = text(
     """
     SELECT saga, version, steps_hash, status, outcome, decision, abort_code, input::text, queued_as, traceparent
-      FROM dockyard.sagas WHERE saga_id = :saga_id FOR UPDATE
+      FROM dockyard.sagas WHERE saga_id = :saga_id FOR NO KEY UPDATE
     """
 )
 # `wake_at` ends the saga's wait, or one that it is about to begin. A queued saga runs no step, so it needs no turn.

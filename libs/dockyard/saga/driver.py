@@ -58,6 +58,7 @@ from dockyard.saga.state_machine import (
     fold,
     is_urgent,
     next_instructions,
+    steps_in_flight,
 )
 from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
 from dockyard.saga.tracing import SagaSpanRecorder
@@ -85,7 +86,7 @@ class SagaDriver:
         self._context = context
         self._stored = stored
         self._token = token
-        self._instance = stored.instance
+        self._instance = replace(stored.instance, owner_token=token)
         self._plan = self._declared_plan = apply_saga_id(plan, stored.instance.saga_id)
         self._state = SagaState()
         self._records = list(stored.records)
@@ -167,7 +168,7 @@ class SagaDriver:
             self._append(WokeUp(name))
         else:
             log.info("saga taken over", extra={"saga_id": self._instance.saga_id, "entries": len(self._records)})
-            self._append(TakenOver(name))
+            self._append(TakenOver(name, steps_in_flight(self._plan, self._state)))
             self._may_have_crashed = True
 
     def _guard(self, step: str) -> AbstractAsyncContextManager[object]:
@@ -211,6 +212,7 @@ class SagaDriver:
             await clock.sleep(self._outage_delay_seconds(step, operation) if is_outage else instruction.delay_seconds)
         is_remote = not self._is_local(step, operation)
         async with guard:
+            self._context.writer.check_lease(self._token)
             with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
                 entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
         self._may_have_crashed &= not isinstance(entry, StepFailed | UndoFailed)

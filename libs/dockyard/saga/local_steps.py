@@ -1,7 +1,8 @@
 """Execution of the steps that run in the coordinator's own process.
 
 A local step commits with an idempotency record, like a participant's action. The pivot also records the decision to
-commit in the saga's row, where it competes with an abort.
+commit in the saga's row, where it competes with an abort. Each transaction first checks that this replica still owns
+the saga.
 """
 
 import math
@@ -36,7 +37,7 @@ from dockyard.idempotency.results import (
 from dockyard.saga import decisions
 from dockyard.saga.definition import LOCAL, Activity, Decision, IdempotentActivity, LocalActivity
 from dockyard.saga.log import LogAppendRequest
-from dockyard.saga.postgres_log import append_records
+from dockyard.saga.postgres_log import append_records, hold_ownership
 from dockyard.saga.run import SagaRun
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt, to_storable
@@ -50,13 +51,12 @@ class _LocalWork:
 
     activity: LocalActivity
     run: SagaRun[Any]
+    owner_token: int = 0
     log_append: LogAppendRequest | None = None
     variables: Context = field(default_factory=copy_context)
 
     @property
-    def claim_request(self) -> BarrierClaimRequest | None:
-        if self.log_append and self.activity.operation is Operation.DO:
-            return None  # The log accepts the pivot's entries only once, and no other attempt can have begun.
+    def claim_request(self) -> BarrierClaimRequest:
         key = BarrierKey(LOCAL_STEP_PREFIX + self.run.saga_id, self.activity.key, self.activity.operation)
         return BarrierClaimRequest(key)
 
@@ -73,12 +73,12 @@ class LocalStepRunner:
     async def execute(self, activity: Activity, attempt: ActivityAttempt) -> Any:
         """Run a local step, and return its result as built-in types."""
         assert isinstance(activity, LocalActivity) and attempt.run is not None
-        return await self._submit(_LocalWork(activity, attempt.run)) if activity.handler else None
+        return await self._submit(_LocalWork(activity, attempt.run, attempt.owner_token)) if activity.handler else None
 
     async def commit(self, activity: Activity, attempt: ActivityAttempt, log_append: LogAppendRequest) -> None:
         """Run a local step, and append the log entries in the same transaction if it succeeds."""
         assert isinstance(activity, LocalActivity) and attempt.run is not None
-        await self._submit(_LocalWork(activity, attempt.run, log_append))
+        await self._submit(_LocalWork(activity, attempt.run, attempt.owner_token, log_append))
 
     async def _submit(self, work: _LocalWork) -> Any:
         activity = work.activity
@@ -93,7 +93,7 @@ class LocalStepRunner:
         )
         if key not in self._executors:
             self._executors[key] = Executor(
-                self._context, activity.name or activity.key, _run, group_commit=activity.group_commit
+                self._context, activity.name or activity.key, _run_as_owner, group_commit=activity.group_commit
             )
         return _to_result(await self._executors[key].submit(work, key=work.run.saga_id))
 
@@ -125,6 +125,11 @@ def _to_result(outcome: Outcome) -> Any:
     if outcome.code:
         raise to_rejection(outcome)
     return outcome.result
+
+
+async def _run_as_owner(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
+    await hold_ownership(unit.connection, {work.run.saga_id: work.owner_token for work in group})
+    return await _run(unit, group)
 
 
 async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:

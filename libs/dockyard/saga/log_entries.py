@@ -55,12 +55,13 @@ class Started(BaseLogEntry, frozen=True, tag="Started"):
 class TakenOver(BaseLogEntry, frozen=True, tag="TakenOver"):
     """A saga log entry recording that a process has taken over the saga.
 
-    The previous owner may have sent commands that the log does not show. This entry is durable before the new owner
-    sends anything. `replica` makes it differ from a competing takeover with the same sequence number, so only one of
-    the two can be written.
+    The previous owner may have sent the steps `in_flight`, which are therefore in doubt. This entry is durable before
+    the new owner sends anything. `replica` makes it differ from a competing takeover with the same sequence number, so
+    only one of the two can be written.
     """
 
     replica: str
+    in_flight: tuple[str, ...] = ()
 
 
 class Suspended(BaseLogEntry, frozen=True, tag="Suspended"):

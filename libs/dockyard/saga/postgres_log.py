@@ -26,6 +26,7 @@ from dockyard.db.purge import PurgeSteps, purge_by_id_range
 from dockyard.errors import ConflictError
 from dockyard.payloads import UNSET_KEY
 from dockyard.saga.log import (
+    ENDED,
     AppendResult,
     LogAppendRequest,
     LogConflictError,
@@ -77,6 +78,8 @@ SELECT_REUSED_ID = text(
 # `locked` skips a locked saga, and reads the newest version of the others. A log has no gaps, so an append can follow
 # if its first record gets its sequence number. The primary key decides that, whatever the snapshot is.
 #
+# A claim or an end also skips a saga while one of its local steps is in a transaction: see `HOLD_OWNERSHIP`.
+#
 # A claim uses up the wake-up, unless the saga is aborted. A wake-up that came before a suspension is kept. An ended
 # saga sends no more commands, so its sensitive fields are erased, and so are the requests of its items.
 APPEND_RECORDS = text(
@@ -89,9 +92,12 @@ APPEND_RECORDS = text(
     ), record AS (
         SELECT saga_id, seq, at, entry::jsonb
           FROM unnest(:record_ids, :seqs, :times, :entries) AS record (saga_id, seq, at, entry)
+    ), without_local_steps AS (
+        SELECT saga_id FROM dockyard.sagas WHERE saga_id = ANY(:exclusive_ids) FOR UPDATE SKIP LOCKED
     ), locked AS (
         SELECT saga_id, owner_token, decision, abort_code, abort_message FROM dockyard.sagas
-         WHERE saga_id = ANY(:ids) FOR NO KEY UPDATE SKIP LOCKED
+         WHERE saga_id = ANY(:ids) AND (saga_id <> ALL(:exclusive_ids) OR saga_id IN (TABLE without_local_steps))
+           FOR NO KEY UPDATE SKIP LOCKED
     ), accepted AS (
         INSERT INTO dockyard.saga_log (saga_id, seq, at, entry)
         SELECT saga_id, seq, record.at, entry FROM request JOIN locked USING (saga_id) JOIN record USING (saga_id)
@@ -136,13 +142,21 @@ APPEND_RECORDS = text(
       FROM request LEFT JOIN locked USING (saga_id) LEFT JOIN accepted USING (saga_id) ORDER BY position
     """
 ).bindparams(
-    *text_arrays("ids", "statuses", "outcomes", "reasons", "record_ids", "entries"),
+    *text_arrays("ids", "exclusive_ids", "statuses", "outcomes", "reasons", "record_ids", "entries"),
     *boolean_arrays("is_claim", "decides", "is_urgent"),
     *integer_arrays("first_seqs", "seqs"),
     *timestamp_arrays("times", "changed_at"),
     *double_arrays("wait_seconds"),
     *bigint_arrays("tokens"),
 )
+
+# This is the weakest row lock. It delays a takeover and the saga's end, but no abort, signal or parallel step.
+HOLD_OWNERSHIP = text(
+    """
+    SELECT saga_id, owner_token FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) AND status <> 'ended'
+     ORDER BY saga_id FOR KEY SHARE
+    """
+).bindparams(*text_arrays("saga_ids"))
 
 # One statement, so that the row and the log are from one snapshot. With an older row, a replica could run a saga that
 # has been suspended since, and miss its abort or its next wake-up.
@@ -245,6 +259,18 @@ def id_reused_error(saga_id: str, saga: str) -> ConflictError:
     return ConflictError(message, code="saga-id-reused")
 
 
+async def hold_ownership(connection: Connection, tokens: Mapping[str, int]) -> None:
+    """Keep sagas with their owners until the caller's transaction ends. `tokens` has the fencing tokens by saga id.
+
+    Raises:
+        LogConflictError: If a saga has another owner, or has ended.
+    """
+    owners = dict(await connection.execute(HOLD_OWNERSHIP, {"saga_ids": list(tokens)}))
+    for saga_id, token in tokens.items():
+        if owners.get(saga_id) != token:
+            raise LogConflictError(saga_id)
+
+
 async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
     """Append records to saga logs and update each saga's status and owner, in the caller's transaction.
 
@@ -263,6 +289,11 @@ def _append_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]
     records = [record for request in appends for record in request.records]
     return {
         "ids": [request.saga_id for request in appends],
+        "exclusive_ids": [
+            request.saga_id
+            for request, (status, _, _) in zip(appends, changes, strict=True)
+            if request.is_claim or status == ENDED
+        ],
         "tokens": [request.owner_token for request in appends],
         "first_seqs": [request.records[0].seq for request in appends],
         "is_claim": [request.is_claim for request in appends],

@@ -18,9 +18,8 @@ It does no I/O and keeps no other state, so recovery after a crash uses the same
     parked        -> ended          an operator closes the saga (outcome: forced)
 
 Every entry is durable before the next step begins, so a crash loses only the outcomes of the steps in flight.
-`TakenOver` marks where that may have happened: the steps that follow the last entry are in doubt, and compensating from
-there covers them. `PivotDecided` is durable before the pivot is sent. Without it the pivot was never sent. With it the
-saga does not compensate while the pivot's outcome is unknown.
+`TakenOver` names those steps, and puts them in doubt. `PivotDecided` is durable before the pivot is sent. Without it
+the pivot was never sent. With it the saga does not compensate while the pivot's outcome is unknown.
 
 A rejection says only that one attempt had no effect. If an earlier attempt may have had one, the rejected step is
 compensated too. A step without a compensation, such as the pivot, is retried instead, unless the participant has stored
@@ -174,7 +173,7 @@ class SagaStepState(msgspec.Struct, frozen=True):
         rejected_in_doubt: The participant rejected an attempt without storing the rejection, and an earlier attempt may
             have taken effect. This counts as one of the `failures`.
         undone: The compensation succeeded, or an operator skipped it.
-        in_doubt: At least one failed attempt of the action may have taken effect.
+        in_doubt: A failed or interrupted attempt of the action may have taken effect.
         failures: Attempts of the action that failed at a reachable participant, since the last resume.
         unreachable_attempts: Attempts before the pivot that found the participant unreachable. These are not
             `failures`.
@@ -216,7 +215,6 @@ class SagaState(msgspec.Struct, frozen=True):
         steps: The state of each step that has a log entry, by name.
         results: The result of each completed action, by step name. For a `for_each` step, the keys of its items.
             A rejection after which the saga continues is under `rejection_key`.
-        log_may_lag: True after a takeover: the previous owner may have sent commands that the log does not show.
         undo: The decision to compensate, if there is one.
         cancel: The request to cancel, if there is one.
         parked: The reason why the saga is parked, or None.
@@ -226,7 +224,6 @@ class SagaState(msgspec.Struct, frozen=True):
     phase: SagaPhase = SagaPhase.RUNNING
     steps: Mapping[str, SagaStepState] = {}
     results: Mapping[str, Any] = {}
-    log_may_lag: bool = False
     undo: UndoDecided | None = None
     cancel: CancelRequested | None = None
     parked: str | None = None
@@ -312,14 +309,12 @@ def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
             # The failed searches of an `undo` step do not count against its commands.
             steps = {name: progress for name, progress in state.steps.items() if name != step}
             return replace(state, steps=steps, results={**state.results, step: keys})
-        case Suspended():
+        case Suspended() | PivotDecided():
             return replace(state, phase=phase)
         case WokeUp():
             return replace(state, phase=phase, steps=_forget_pending(state.steps))
         case CancelRequested():
             return replace(state, cancel=entry)
-        case PivotDecided():
-            return replace(state, phase=phase, log_may_lag=False)
         case UndoDecided():
             return replace(state, phase=phase, undo=entry)
         case Parked(reason=reason):
@@ -332,11 +327,9 @@ def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
             return replace(state, phase=phase, parked=None, outcome=FORCED)
         case Ended(outcome=outcome):
             return replace(state, phase=phase, outcome=outcome)
-        case TakenOver():
-            # No action is sent after `UndoDecided`, and all earlier entries are durable with it, so none is missing.
-            if phase is SagaPhase.COMPENSATING:
-                return state
-            return replace(state, log_may_lag=True, steps=_forget_pending(state.steps))
+        case TakenOver(in_flight=in_flight):
+            in_doubt = {name: replace(state.step_state(name), in_doubt=True) for name in in_flight}
+            return replace(state, steps=_forget_pending({**state.steps, **in_doubt}))
         case Started() | ConditionDecided():
             return state
 
@@ -409,7 +402,7 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             assert until is not None
             # The participant has responded, so the failures before this wait do not count after it.
             return SagaStepState(in_doubt=True, has_deadline=True, pending=PendingStep(step, message, until, details))
-        case StepRejected(code=code, message=message, is_stored=False) if before.in_doubt or state.log_may_lag:
+        case StepRejected(code=code, message=message, is_stored=False) if before.in_doubt:
             return replace(before, rejected_in_doubt=True, failures=before.failures + 1, code=code, message=message)
         case StepRejected(code=code, message=message):
             return replace(before, rejected=True, rejected_in_doubt=False, code=code, message=message)
@@ -475,6 +468,18 @@ def skippable_steps(saga: SagaPlan, state: SagaState) -> tuple[str, ...]:
         case _:
             return ()
     return tuple(step.name for step, stuck in sorted(remaining, key=lambda candidate: not candidate[1]))
+
+
+def steps_in_flight(saga: SagaPlan, state: SagaState) -> tuple[str, ...]:
+    """Return the steps whose actions the owner of a saga may have sent since it wrote the last log entry."""
+    group = _current_group(saga, state)
+    if group is None or state.undo is not None:
+        return ()
+    remaining = [step for step in group if not state.step_state(step.name).done]
+    awaits_decision = state.phase is SagaPhase.RUNNING and group[0].kind is not StepKind.COMPENSATABLE
+    if awaits_decision or any(step.selector for step in remaining):
+        return ()
+    return tuple(step.name for step in _limit_items(remaining) if not state.step_state(step.name).rejected)
 
 
 def steps_to_compensate(saga: SagaPlan, state: SagaState) -> list[Step]:
@@ -565,7 +570,7 @@ def _has_begun(group: StepGroup, state: SagaState) -> bool:
     The first step is attempted even if the saga is already cancelled, because its compensation closes the record that
     the saga was started for.
     """
-    return bool(state.steps) or state.log_may_lag or group[0].kind is not StepKind.COMPENSATABLE
+    return bool(state.steps) or group[0].kind is not StepKind.COMPENSATABLE
 
 
 def _can_compensate(group: StepGroup, state: SagaState) -> bool:
@@ -575,7 +580,7 @@ def _can_compensate(group: StepGroup, state: SagaState) -> bool:
     """
     if state.phase is SagaPhase.RUNNING:
         return True
-    in_doubt = state.log_may_lag or any(state.step_state(step.name).in_doubt for step in group)
+    in_doubt = any(state.step_state(step.name).in_doubt for step in group)
     return group[0].kind is StepKind.PIVOT and not in_doubt
 
 
@@ -640,16 +645,9 @@ def _compensating_instructions(saga: SagaPlan, state: SagaState) -> tuple[Execut
 
 
 def _reached_groups(saga: SagaPlan, state: SagaState) -> tuple[StepGroup, ...]:
-    """Return the groups of steps that a compensating saga may have started, and so may have to compensate.
-
-    After a takeover the log may be incomplete, so these are all groups, even those after a rejected step. A prepare may
-    have succeeded, been rolled back when its participant asked for the outcome, and be rejected when the new owner
-    repeats it. The previous owner may have sent the later steps by then. It cannot have passed a gate.
-    """
+    """Return the groups of steps that a compensating saga may have started, and so may have to compensate."""
     assert state.undo is not None, "a compensating saga must have an UndoDecided entry"
     selected = tuple(takewhile(lambda group: not any(step.selector for step in group), saga.groups()))
-    if state.log_may_lag:
-        return selected
     last = next(index for index, group in enumerate(saga.groups()) if saga.step(state.undo.step) in group)
     return selected[: last + 1]
 
@@ -665,7 +663,7 @@ def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:
     """
     step_state = state.step_state(step.name)
     closes_record = step in saga.groups()[0] and not step_state.rejected
-    may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or closes_record
+    may_be_applied = step_state.done or step_state.in_doubt or closes_record
     return step.compensation is not None and may_be_applied and not (step_state.undone or step_state.continued)
 
 

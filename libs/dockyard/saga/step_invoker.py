@@ -46,7 +46,7 @@ from dockyard.saga.definition import (
     StepKind,
     WaitActivity,
 )
-from dockyard.saga.log import SagaInstance
+from dockyard.saga.log import LogConflictError, SagaInstance
 from dockyard.saga.log_entries import (
     INTERNAL,
     REQUEST_FAILED,
@@ -120,6 +120,7 @@ class ActivityAttempt(msgspec.Struct, frozen=True):
         request: The encoded request of a remote action.
         run: What the application's functions receive. None only for a call outside any saga.
         wait_timeout: The duration or the deadline of a wait. Only that of the first attempt counts.
+        owner_token: The fencing token of the replica that makes the attempt.
     """
 
     saga_id: str
@@ -131,6 +132,7 @@ class ActivityAttempt(msgspec.Struct, frozen=True):
     request: bytes = b""
     run: SagaRun[Any] | None = None
     wait_timeout: timedelta | datetime | None = None
+    owner_token: int = 0
 
 
 class SagaParticipant(Protocol):
@@ -184,7 +186,7 @@ class StepInvoker:
     ) -> AnyLogEntry:
         """Make one attempt of a step's action or compensation, and return the outcome as a saga log entry.
 
-        A failure is returned as an entry too, not raised.
+        A failure is returned as an entry too. Only `LogConflictError` is raised, if this replica has lost the saga.
         """
         step = saga.step(instruction.step)
         if isinstance(instruction, DoStepInstruction):
@@ -319,7 +321,7 @@ class StepInvoker:
             async with timeout:
                 result = await self._participants[activity.participant].execute(activity, attempt)
             return to_storable(result)
-        except DockyardError:
+        except (DockyardError, LogConflictError):
             raise
         except Exception as error:
             if isinstance(error, TimeoutError) and timeout.expired():
@@ -344,7 +346,9 @@ class StepInvoker:
         run = saga.new_run(
             instance.saga_id, instance.input, state.results, state.failure, step=None if state.undo else step
         )
-        return ActivityAttempt(instance.saga_id, step.name, operation, number, deadline, run.id, run=run)
+        return ActivityAttempt(
+            instance.saga_id, step.name, operation, number, deadline, run.id, run=run, owner_token=instance.owner_token
+        )
 
     def _timeout_seconds(self, activity: Activity) -> float | None:
         """Return None for a local step: its participant applies the timeout, and rolls the transaction back."""

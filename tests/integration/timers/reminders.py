@@ -1,7 +1,6 @@
-"""A service whose only command is scheduled. Run as a program, it is a replica that dies at a failpoint."""
+"""A service whose only command is scheduled."""
 
 import asyncio
-import sys
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -11,8 +10,6 @@ from sqlalchemy import text
 from dockyard import RejectedError, Service, Transaction, UnavailableError
 from dockyard.auth import current_caller
 from dockyard.commands.command_handler import CommandHandler
-from dockyard.process import failpoints
-from tests.running_service import run_service
 
 SEED_SQL = ("CREATE TABLE sent (key text, note text)",)
 INSERT_SENT = text("INSERT INTO sent VALUES (:key, :note)")
@@ -66,13 +63,3 @@ class Replica:
     async def cancel(self, key: str) -> None:
         async with self.service.transaction() as tx:
             tx.cancel_timer(self.remind, key)
-
-
-async def run_until_killed(url: str, failpoint: str) -> None:
-    failpoints.arm(failpoint)
-    async with run_service(Replica().service, url, background_tasks=True):
-        await asyncio.Event().wait()
-
-
-if __name__ == "__main__":
-    asyncio.run(run_until_killed(*sys.argv[1:]))

@@ -1,8 +1,6 @@
 """Tests that a timer takes effect once, despite crashes, races, faulty handlers and releases (G15)."""
 
 import asyncio
-import signal
-import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
@@ -18,12 +16,11 @@ from dockyard.audit.findings import AuditWarning, InFlight, Violation
 from dockyard.jobs.queue import FAILURES_MAX, JOBS_BACKLOG, JobQueue
 from examples.how_to import timers as library
 from tests.conftest import DatabaseFactory
-from tests.integration.timers import reminders
 from tests.integration.timers.reminders import SEED_SQL, Reminder, Replica
 from tests.jobs import pass_time, run_jobs
 from tests.running_service import RunningService, rows, run_service
 from tests.tracing import recording
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.waiting import until
 
 NOW = timedelta()
 
@@ -134,28 +131,6 @@ async def test_a_handler_that_outlasts_its_claim_does_not_run_twice(replica: Rep
         claimed = await fire(other)
         replica.released.set()
     assert (claimed, second.calls, await sent(running.url)) == (0, {}, [("a", "gated")])
-
-
-@pytest.mark.parametrize("failpoint", ["reminders.commit.before", "reminders.commit.after"])
-async def test_a_crash_neither_loses_nor_doubles_a_timer(
-    replica: Replica, running: RunningService, failpoint: str
-) -> None:
-    await replica.schedule("a", repeats=1)
-    process = await asyncio.create_subprocess_exec(sys.executable, "-m", reminders.__name__, running.url, failpoint)
-    try:
-        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            assert await process.wait() == -signal.SIGKILL
-    finally:
-        if process.returncode is None:
-            process.kill()
-    assert len(await sent(running.url)) == failpoint.endswith("after")
-
-    async def has_fired_all() -> bool:
-        await fire(running)
-        return not await running.rows("TABLE dockyard.jobs")
-
-    await until(has_fired_all)
-    assert await sent(running.url) == [("a", "")] * 2
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])

@@ -12,7 +12,7 @@ COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
 SAGA_LOG = "tests/conformance/test_saga_log.py"
 WAITING_MODEL = "tests/unit/saga/test_waiting_model.py::test_invariants_hold_in_every_reachable_state"
 WAITING_SIMULATION = "tests/simulation/test_waiting_saga_faults.py"
-
+ONCE_ONLY = "tests/once_only/test_sweep.py::test_a_fault_at_any_point_leaves_each_effect_once"
 BATCHES = "tests/integration/coordinator/test_batches.py"
 
 MUTANTS = (
@@ -143,10 +143,10 @@ MUTANTS = (
         (WAITING_SIMULATION,),
     ),
     Mutant(
-        "selections: a takeover compensates steps that were never selected",
+        "selections: a saga compensates steps that were never selected",
         "libs/dockyard/saga/state_machine.py",
-        "    if state.log_may_lag:\n        return selected",
-        "    if state.log_may_lag:\n        return saga.groups()",
+        "return selected[: last + 1]",
+        "return saga.groups()[: last + 1]",
         (WAITING_MODEL,),
     ),
     Mutant(
@@ -187,8 +187,8 @@ MUTANTS = (
     Mutant(
         "a takeover assumes that the log is complete",
         "libs/dockyard/saga/state_machine.py",
-        "replace(state, log_may_lag=True, steps=",
-        "replace(state, steps=",
+        "{**state.steps, **in_doubt}",
+        "state.steps",
         ("tests/unit/saga/test_state_machine.py::test_takeover_compensates_steps_that_may_have_been_sent",),
     ),
     Mutant(
@@ -227,17 +227,24 @@ MUTANTS = (
         (f"{STATE_MACHINE}::test_rejected_step_is_compensated_if_an_earlier_attempt_may_have_taken_effect",),
     ),
     Mutant(
-        "a rejection that was not stored is trusted after a takeover",
-        "libs/dockyard/saga/state_machine.py",
-        "if before.in_doubt or state.log_may_lag:",
-        "if before.in_doubt:",
-        (f"{STATE_MACHINE}::test_step_without_a_compensation_is_retried_and_parked_after_an_unstored_rejection",),
+        "once-only: a local commit does not claim its key, so `on_failure` runs twice",
+        "libs/dockyard/saga/local_steps.py",
+        "return BarrierClaimRequest(key)",
+        "return None if self.log_append else BarrierClaimRequest(key)",
+        (f"{ONCE_ONLY}[pivot-rejected-kill]",),
+    ),
+    Mutant(
+        "once-only: a former owner's pivot has neither a fence nor a key, and erases the decision",
+        "libs/dockyard/saga/local_steps.py",
+        "hold_ownership(unit.connection, {work.run.saga_id: work.owner_token for work in group})",
+        "unit.connection.run(\"DELETE FROM dockyard.barrier WHERE transaction_id LIKE 'saga:%'\")",
+        (f"{ONCE_ONLY}[pivot-completed-pause]",),
     ),
     Mutant(
         "a rejection that was not stored is trusted after an attempt in doubt",
         "libs/dockyard/saga/state_machine.py",
-        "if before.in_doubt or state.log_may_lag:",
-        "if state.log_may_lag:",
+        "is_stored=False) if before.in_doubt:",
+        "is_stored=False) if False:",
         (f"{STATE_MACHINE}::test_step_without_a_compensation_is_retried_and_parked_after_an_unstored_rejection",),
     ),
     Mutant(

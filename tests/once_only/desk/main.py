@@ -129,7 +129,7 @@ def declare_cancellation(name: str, shape: Shape) -> Saga[Work]:
     return saga
 
 
-shapes = list_shapes(int(os.environ.get(contracts.SEED_ENV, "0")))
+shapes = list_shapes(os.environ.get(contracts.SEED_ENV, ""))
 declared = {name: declare(name, shape) for name, shape in shapes.items()}
 cancellations = {name: declare_cancellation(name, shape) for name, shape in shapes.items() if shape.is_cancellable}
 # No event completes this choreography, so its deadline aborts it.

@@ -1,8 +1,8 @@
 """A state model of a saga-based checkout for model checking: coordinators, logs, the order and two participants.
 
 A coordinator runs `dockyard.saga.state_machine` on the production saga definitions, reduced to two participants and few
-attempts. Its log is weaker than that of `dockyard.saga.driver`: only decisions are durable before it continues, and
-other entries may be lost in a crash. A slow coordinator may continue after another one has taken over.
+attempts. As in `dockyard.saga.driver`, its entries are durable before its next step. A slow coordinator may continue
+until its next write after another one has taken over.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -77,14 +77,14 @@ class ProtocolOverrides:
     )
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
     resolve: Callable[[OrderState], tuple[OrderState, CoordinatorOutcome]] = order_state_transitions.resolve
-    logs_the_decision: bool = True
+    logs_before_each_step: bool = True
     queries_coordinator_on_expiry: bool = True
     invariants: Sequence[Invariant] = INVARIANTS
 
 
 def _state_key(state: SagaState) -> object:
     steps = tuple(sorted(state.steps.items()))
-    return state.phase.value, steps, state.log_may_lag, state.undo, state.cancel, state.parked, state.outcome
+    return state.phase.value, steps, state.undo, state.cancel, state.parked, state.outcome
 
 
 class CoordinatorModel:
@@ -199,7 +199,7 @@ class CoordinatorModel:
         run = node.sagas[saga_index].runs[index]
         updated = run._replace(state=self.apply(run.state, self._entries(action.entry)))
         label = f"the coordinator logs {type(action.entry).__name__}"
-        if isinstance(action.entry, PivotDecided) and not self._rules.logs_the_decision:
+        if isinstance(action.entry, PivotDecided) and not self._rules.logs_before_each_step:
             return label, replace_run(node, saga_index, index, updated)
         return label, self._write_log(node, saga_index, index, updated)
 
@@ -227,7 +227,10 @@ class CoordinatorModel:
         if phase in STOPPED or len(saga_node.runs) > 1 or (saga_node.runs and not budget.rivals):
             return
         remaining_budget = budget._replace(rivals=budget.rivals - 1) if saga_node.runs else budget
-        successor = CoordinatorRunState(self.apply(saga_node.log, self._entries(TakenOver("another"))))
+        saga = self._sagas[saga_index]
+        assert saga is not None
+        takeover = TakenOver("another", state_machine.steps_in_flight(saga, self.states[saga_node.log]))
+        successor = CoordinatorRunState(self.apply(saga_node.log, self._entries(takeover)))
         joined = replace_saga(node, saga_index, saga_node._replace(runs=(*saga_node.runs, successor)))._replace(
             budget=remaining_budget
         )
@@ -327,8 +330,7 @@ class CoordinatorModel:
             for entry in run.calls:
                 state = self.apply(state, entry)
             run = CoordinatorRunState(state, is_last_writer=run.is_last_writer)
-            if run.is_last_writer and not (node.budget.crashes or node.budget.rivals):
-                # Without crashes or takeovers, a lagging log makes no difference.
+            if self._rules.logs_before_each_step:
                 return self._write_log(node, saga_index, index, run)
         return replace_run(node, saga_index, index, run)
 

@@ -68,14 +68,19 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
         (
             ORCHESTRATED,
             FaultBudget(crashes=1),
-            ProtocolOverrides(logs_the_decision=False),
+            ProtocolOverrides(logs_before_each_step=False),
             "a confirmed order lost an effect",
         ),
-        (TCC, FaultBudget(crashes=1), ProtocolOverrides(logs_the_decision=False), "a confirmed order lost an effect"),
+        (
+            TCC,
+            FaultBudget(crashes=1),
+            ProtocolOverrides(logs_before_each_step=False),
+            "a confirmed order lost an effect",
+        ),
         (
             TWO_PHASE,
             FaultBudget(crashes=1),
-            ProtocolOverrides(logs_the_decision=False),
+            ProtocolOverrides(logs_before_each_step=False),
             "a confirmed order lost an effect",
         ),
         (

@@ -5,8 +5,8 @@ that were not stored, and admin actions on a parked saga.
 
 A node of the state graph consists of the durable log, the memory of each running coordinator, and the state of each
 participant. Coordinators follow the saga state machine, and participants follow the idempotency barrier's contract. A
-coordinator's log entries are durable immediately until the model makes its log lag. After that, a crash loses the
-entries since its last write. Operators supply only true evidence.
+coordinator's log entries are durable before its next step, and a crash may lose the results before that. Operators
+supply only true evidence.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -76,7 +76,6 @@ class ModelledCoordinatorState(NamedTuple):
     state: int
     todo: tuple[ExecutorInstruction, ...] = ()
     results: tuple[AnyLogEntry, ...] = ()
-    lags: bool = False
     is_last_writer: bool = True
 
 
@@ -187,7 +186,9 @@ class SagaModelChecker:
     def _coordinator_steps(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         for index, coordinator in enumerate(node.coordinators):
             todo = coordinator.todo or self._next_instructions(coordinator.state)
-            if not todo:
+            if coordinator.results and not coordinator.todo:
+                yield self._record_results(node, index, coordinator)
+            elif not todo:
                 yield self._remove_coordinator(node, index)
             elif isinstance(todo[0], WriteLogInstruction):
                 next_state = self._apply(coordinator.state, todo[0].entry)
@@ -204,9 +205,9 @@ class SagaModelChecker:
                             continue
                         budget = budget._replace(outages=budget.outages - 1)
                     updated = coordinator._replace(todo=todo[1:], results=(*coordinator.results, entry))
-                    yield self._record_results(node._replace(participants=participants, budget=budget), index, updated)
-            if coordinator.lags and coordinator.state != node.log:
-                yield self._write_log(node, index, coordinator)
+                    yield self._replace_coordinator(
+                        node._replace(participants=participants, budget=budget), index, updated
+                    )
 
     def _is_outage(self, coordinator: ModelledCoordinatorState, entry: AnyLogEntry) -> bool:
         """Return whether a modelled saga call failed in an outage, and so does not count towards the retry limit.
@@ -219,18 +220,11 @@ class SagaModelChecker:
     def _record_results(
         self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState
     ) -> ModelCheckerNode:
-        """Return the model state with a coordinator's call results stored, and applied to its saga once all are in."""
-        if coordinator.todo:
-            return self._replace_coordinator(node, index, coordinator)
+        """Return the model state after a coordinator has logged the results of its calls."""
         state = coordinator.state
         for entry in coordinator.results:
             state = self._apply(state, entry)
-        coordinator = coordinator._replace(state=state, results=())
-        return (
-            self._replace_coordinator(node, index, coordinator)
-            if coordinator.lags
-            else self._write_log(node, index, coordinator)
-        )
+        return self._write_log(node, index, coordinator._replace(state=state, results=()))
 
     def _write_log(self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState) -> ModelCheckerNode:
         """Return the model state after a coordinator saves its saga log, or stops because another has written first."""
@@ -277,17 +271,16 @@ class SagaModelChecker:
 
     def _take_over(self, node: ModelCheckerNode) -> ModelCheckerNode:
         """Return the model state after a new coordinator takes over a saga, which blocks the others' log writes."""
-        successor = ModelledCoordinatorState(self._apply(node.log, TakenOver("another")))
+        in_flight = state_machine.steps_in_flight(self.saga, self._states[node.log])
+        successor = ModelledCoordinatorState(self._apply(node.log, TakenOver("another", in_flight)))
         joined = node._replace(coordinators=(*node.coordinators, successor))
         return self._write_log(joined, len(node.coordinators), successor) if self.rules.logs_takeover else joined
 
     def _crashes(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         budget = node.budget
-        for index, coordinator in enumerate(node.coordinators):
+        for index in range(len(node.coordinators)):
             if budget.crashes:
                 yield self._remove_coordinator(node, index)._replace(budget=budget._replace(crashes=budget.crashes - 1))
-            if not coordinator.lags and (budget.crashes or budget.rivals):
-                yield self._replace_coordinator(node, index, coordinator._replace(lags=True))
         if budget.rivals and node.coordinators and self._next_instructions(node.log):
             yield self._take_over(node)._replace(budget=budget._replace(rivals=budget.rivals - 1))
 
@@ -416,7 +409,6 @@ class SagaModelChecker:
         key = (
             state.phase,
             tuple(sorted(state.steps.items())),
-            state.log_may_lag,
             state.undo,
             state.cancel,
             state.parked,

@@ -546,7 +546,10 @@ async def test_turn_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
         proceed = harness.shop.pause("charge.do")
         harness.start("o1")
         await run_until_idle()
-        rival_entries: list[AnyLogEntry] = [TakenOver("rival"), UndoDecided("deduct", "unavailable", "closed")]
+        rival_entries: list[AnyLogEntry] = [
+            TakenOver("rival", ("charge",)),
+            UndoDecided("charge", "unavailable", "closed"),
+        ]
         records = [LogRecord(seq, harness.clock.now(), entry) for seq, entry in enumerate(rival_entries, 3)]
         await harness.memory_log.write([LogAppendRequest("o1", records)])
         proceed.set()

@@ -44,6 +44,7 @@ from dockyard.saga.state_machine import (
     fold,
     next_instructions,
     skippable_steps,
+    steps_in_flight,
 )
 from tests.unit.saga.step_builders import pivot, remote, retriable, step, without_compensation
 
@@ -320,10 +321,24 @@ def test_resumed_compensation_still_covers_an_in_doubt_step() -> None:
 
 def test_takeover_compensates_steps_that_may_have_been_sent() -> None:
     """Check that after a takeover, a saga compensates an unlogged step that the previous owner may have sent."""
-    log: SagaLogEntries = [Started(), StepDone("deduct"), TakenOver("run_2"), CancelRequested("changed my mind")]
+    log: SagaLogEntries = [
+        Started(),
+        StepDone("deduct"),
+        TakenOver("run_2", ("charge",)),
+        CancelRequested("changed my mind"),
+    ]
     log += [UndoDecided("charge", "cancel-requested", "changed my mind")]
     assert instructions_after(*log) == (UndoStepInstruction("charge", 1, 0),)
     assert instructions_after(*log, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
+
+
+def test_takeover_does_not_put_later_steps_in_doubt() -> None:
+    saga = SagaPlan("loan", (step("fetch"), without_compensation("score", 3), step("book"), pivot("confirm")))
+    takeover = TakenOver("run_2", steps_in_flight(saga, fold([Started()])))
+    log: SagaLogEntries = [Started(), takeover, StepDone("fetch"), StepRejected("score", "low", "")]
+    decision = UndoDecided("score", "low", "")
+    assert instructions_after(*log, saga=saga) == (WriteLogInstruction(decision),)
+    assert instructions_after(*log, decision, saga=saga) == (UndoStepInstruction("fetch", 1, 0),)
 
 
 def test_saga_cancelled_at_the_start_still_runs_its_first_step() -> None:
@@ -349,7 +364,7 @@ REGISTRATION = SagaPlan("registration", (step("deduct"), without_compensation("r
 
 def doubt(name: str, cause: str) -> AnyLogEntry:
     """Return an entry after which an attempt of the step may have taken effect."""
-    return TakenOver("run_2") if cause == "takeover" else failed(name, 1, FaultKind(cause))
+    return TakenOver("run_2", (name,)) if cause == "takeover" else failed(name, 1, FaultKind(cause))
 
 
 def reject_until_stuck(saga: SagaPlan, log: SagaLogEntries, name: str) -> int:
@@ -426,16 +441,21 @@ def test_step_without_a_compensation_fails_the_saga_if_no_attempt_took_effect(
     compensation = (WriteLogInstruction(UndoDecided(name, "no", "")),)
     assert instructions_after(*before, unstored, saga=saga) == compensation
     assert instructions_after(*before, unstored, TakenOver("run_2"), saga=saga) == compensation
-    assert instructions_after(*before, TakenOver("run_2"), unstored, stored, saga=saga) == compensation
+    assert instructions_after(*before, TakenOver("run_2", (name,)), unstored, stored, saga=saga) == compensation
 
 
 def test_cancel_request_waits_while_a_rejected_pivot_is_in_doubt() -> None:
-    log: SagaLogEntries = [*COMMITTING, TakenOver("run_2"), StepRejected("confirm", "no", ""), CancelRequested("late")]
+    log: SagaLogEntries = [
+        *COMMITTING,
+        TakenOver("run_2", ("confirm",)),
+        StepRejected("confirm", "no", ""),
+        CancelRequested("late"),
+    ]
     assert instructions_after(*log) == (DoStepInstruction("confirm", 2, 0.1),)
 
 
 def test_only_the_stuck_step_of_a_saga_parked_before_its_pivot_is_skippable() -> None:
-    log: SagaLogEntries = [Started(), StepDone("deduct"), TakenOver("run_2")]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), TakenOver("run_2", ("register",))]
     reject_until_stuck(REGISTRATION, log, "register")
     log.append(parked_in_doubt("register"))
     assert skippable_steps(REGISTRATION, fold(log)) == ("register",)

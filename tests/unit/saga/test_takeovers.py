@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from dockyard.cluster.membership import ClusterMembership
+from dockyard.errors import UnavailableError
 from dockyard.process.liveness import current_process_name
 from dockyard.saga.definition import SagaPlan
 from dockyard.saga.log import SagaInstance
@@ -164,6 +165,22 @@ async def test_replica_frozen_beyond_its_lease_is_fenced_off() -> None:
         await cluster.start_sagas(frozen, "o3")
         assert frozen.ended == ["o3"], "the thawed replica must rejoin the cluster"
         assert set(cluster.shop.action_counts.values()) == {1}
+
+
+async def test_replica_frozen_during_a_backoff_begins_no_attempt_after_its_lease() -> None:
+    async with running_cluster() as cluster:
+        frozen, other = await cluster.start_replica(), await cluster.start_replica()
+        cluster.may_charge.set()
+        cluster.shop.errors["charge.do"] = UnavailableError("closed")
+        await cluster.start_sagas(frozen, "o1")
+        frozen.process.freeze()
+        cluster.shop.errors.clear()
+        await advance_time(cluster.clock, 2 * LEASE_TTL_SECONDS + RETRY_SECONDS)
+        assert other.ended == ["o1"]
+        cluster.shop.calls.clear()
+        frozen.process.thaw()
+        await run_until_idle()
+        assert cluster.shop.calls == []
 
 
 async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> None:

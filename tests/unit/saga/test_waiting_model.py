@@ -23,7 +23,7 @@ from dockyard import Action, RetryPolicy, Saga, SagaRun, SignalOutcome, Transact
 from dockyard.saga import state_machine
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.definition import Decision, SagaPlan
-from dockyard.saga.log_entries import AnyLogEntry, StepPending, Suspended, WokeUp
+from dockyard.saga.log_entries import AnyLogEntry, StepPending, Suspended, TakenOver, WokeUp
 from dockyard.saga.state_machine import DoStepInstruction, ExecutorInstruction, SagaState, WriteLogInstruction
 from order.saga import CHECKOUT
 from tests.conftest import EXPLORED
@@ -209,13 +209,10 @@ class SelectionIsLazy(WaitingSagaModel):
     is_selection_durable = False
 
 
-class SuspensionTrustsTheLog(WaitingSagaModel):
-    """A replica that has lost the saga can still read the signal, and send the steps after the wait."""
-
+class TakeoverTrustsTheLog(WaitingSagaModel):
     @staticmethod
     def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
-        after = state_machine.apply(state, entry)
-        return replace(after, log_may_lag=False) if isinstance(entry, Suspended) else after
+        return state_machine.apply(state, TakenOver("") if isinstance(entry, TakenOver) else entry)
 
 
 class WakeUpStartsOver(WaitingSagaModel):
@@ -266,7 +263,7 @@ class SendsAllItemsAtOnce(WaitingSagaModel):
         (TimeoutOverridesSignal, "approval", Budget(signals=1), "were told that review ends with yes"),
         (SignalOverridesTimeout, "default", Budget(signals=1), "were told that review ends with yes"),
         (WakeUpStartsOver, "approval", Budget(), "is sent again after a suspension"),
-        (SuspensionTrustsTheLog, "approval", RIVAL, "compensated, but the effects are {'pay': 'applied'}"),
+        (TakeoverTrustsTheLog, "approval", RIVAL, "compensated, but the effects are .*'applied'"),
         (PendingActionHasNoEffect, "pending", Budget(aborts=1), "compensated, but the effects are {'charge'"),
         (SelectionIsLazy, "conditions", Budget(), "the log does not select it"),
         (SendsAllItemsAtOnce, "items", Budget(), "too many items at once"),

@@ -4,9 +4,8 @@ Replicas run the production state machine and `apply_selections` on a compiled p
 log, the saga's row, the rows of its waits, and a participant. Each transition is one database statement or one call,
 so signals, deadlines, aborts, crashes and takeovers occur between any two of them, in every order.
 
-The model may delay step results, which the driver never does. A replica that has lost the saga sends commands until its
-next write. A condition or an item list has another value each time it is evaluated, or raises. Notifications of an
-abort may be lost.
+A replica that has lost the saga sends commands until its next write. A condition or an item list has another value each
+time it is evaluated, or raises. Notifications of an abort may be lost.
 """
 
 from collections import Counter
@@ -105,6 +104,7 @@ class Turn(NamedTuple):
         has_begun: False between loading the saga and becoming its owner.
         has_loaded_abort: The row had an abort when the turn loaded it.
         is_fenced: Another turn has written since this one last read or wrote the log.
+        has_unsaved_results: The turn must write before its next round.
     """
 
     progress: int
@@ -112,6 +112,7 @@ class Turn(NamedTuple):
     has_begun: bool = True
     has_loaded_abort: bool = False
     is_fenced: bool = False
+    has_unsaved_results: bool = False
 
 
 class Node(NamedTuple):
@@ -227,8 +228,10 @@ class WaitingSagaModel:
                 yield f"turn {index} writes {entry.wire_name}", self._write(self._log(node, index, entry), index, entry)
             case (SelectInstruction(step=name),):
                 for result in _selections(self._progress[turn.progress].plan.step(name)):
-                    logged = self._log(node, index, result)
+                    logged = self._log(_with_turn(node, index, turn._replace(has_unsaved_results=False)), index, result)
                     yield f"turn {index}: {result}", self._write(logged, index) if self.is_selection_durable else logged
+            case _ if turn.has_unsaved_results and not turn.todo:
+                yield f"turn {index} writes its results", self._write(node, index)
             case todo:
                 yield from self._round(node, index, todo)
 
@@ -240,7 +243,7 @@ class WaitingSagaModel:
         for position, (action, step) in enumerate(zip(todo, steps, strict=True)):
             is_repeated = isinstance(action, DoStepInstruction) and step.name in node.settled
             assert turn.is_fenced or not is_repeated, f"{step.name} is sent again after a suspension"
-            sent = _with_turn(node, index, turn._replace(todo=_without(todo, position)))
+            sent = _with_turn(node, index, turn._replace(todo=_without(todo, position), has_unsaved_results=True))
             for after, entry in self._attempt(sent, step, action):
                 yield f"turn {index}: {entry.wire_name} {step.name}", self._log(after, index, entry)
 
@@ -285,9 +288,9 @@ class WaitingSagaModel:
         turn = node.turns[index]
         if turn.is_fenced:
             return _without_turn(node, index)
-        state = self._state(node)
-        node = _with_turn(node, index, Turn(turn.progress))
-        node = self._write(self._log(node, index, WokeUp("") if state.is_waiting else TakenOver("")), index)
+        state, plan = self._progress[node.log]
+        claim = WokeUp("") if state.is_waiting else TakenOver("", state_machine.steps_in_flight(plan, state))
+        node = self._write(self._log(_with_turn(node, index, Turn(turn.progress)), index, claim), index)
         return self._log(node, index, ABORT) if turn.has_loaded_abort and not state.undo else node
 
     def _log(self, node: Node, index: int, entry: AnyLogEntry) -> Node:
@@ -299,6 +302,7 @@ class WaitingSagaModel:
         turn = node.turns[index]
         if turn.is_fenced:
             return _without_turn(node, index)
+        node = _with_turn(node, index, turn._replace(has_unsaved_results=False))
         turns = tuple(other._replace(is_fenced=position != index) for position, other in enumerate(node.turns))
         node = node._replace(log=turn.progress, turns=turns)
         if isinstance(entry, Suspended):
