@@ -22,6 +22,7 @@ from dockyard.idempotency.barrier import (
     InProgressVerdict,
     KeyReusedVerdict,
     Operation,
+    RecordLostVerdict,
 )
 from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
@@ -142,12 +143,20 @@ async def test_saga_step_does_not_take_the_result_of_a_rules_request(barrier: Au
     assert await barrier.claim([step]) == [KeyReusedVerdict()]
 
 
+async def test_compensation_of_a_lost_action_stores_nothing(barrier: AutocommitBarrier) -> None:
+    undo = BarrierClaimRequest(UNDO, action_succeeded=True)
+    assert await barrier.claim([undo]) == [RecordLostVerdict()]
+    assert await barrier.claim([BarrierClaimRequest(DO, result=b"repaired")]) == [FirstAttemptVerdict()]
+    assert await barrier.claim([undo]) == [FirstAttemptVerdict(b"repaired")]
+
+
 async def test_empty_compensation_suspends_its_action(barrier: AutocommitBarrier) -> None:
     assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
     assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()
     assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
     await barrier.store_results([(UNDO, b"nothing")])
     assert await claim_one(barrier, UNDO) == DuplicateVerdict(b"nothing")
+    assert await barrier.claim([BarrierClaimRequest(UNDO, action_succeeded=True)]) == [RecordLostVerdict()]
     assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()
 
 

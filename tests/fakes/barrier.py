@@ -10,6 +10,7 @@ from dockyard.idempotency.barrier import (
     BarrierRow,
     BarrierVerdict,
     Operation,
+    RecordLostVerdict,
     check_batch,
     do_key,
     evaluate_claim,
@@ -29,12 +30,14 @@ class MemoryBarrier:
     def _claim(self, request: BarrierClaimRequest) -> BarrierVerdict:
         action_key = do_key(request.key)
         own_before, do_before = self._rows.get(request.key), self._rows.get(action_key)
+        if isinstance(verdict := evaluate_claim(request, own_before, do_before), RecordLostVerdict):
+            return verdict
         row = BarrierRow(request.fingerprint.stored, request.result, request.key.operation)
         row = replace(row, mode=request.mode, action=request.action, coordinator=request.coordinator)
         self._rows.setdefault(request.key, replace(row, is_choreographed=request.is_choreographed))
         if request.key.operation is Operation.UNDO:
             self._rows.setdefault(action_key, BarrierRow(b"", None, Operation.UNDO))
-        return evaluate_claim(request, own_before, do_before)
+        return verdict
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
         for key, result in results:

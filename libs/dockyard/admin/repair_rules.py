@@ -18,6 +18,7 @@ from dockyard.admin.timeline_entries import Trails
 from dockyard.admin.types import OperatorActionType, OperatorRequest
 from dockyard.errors import ConflictError, DockyardError
 from dockyard.idempotency.barrier import Operation
+from dockyard.idempotency.results import RECORD_LOST
 from dockyard.saga.definition import Decision, LocalActivity, RemoteActivity, Step, StepKind
 from dockyard.saga.log_entries import CancelRequested, ForceClosed, Resumed, Skipped
 from dockyard.saga.run import Failure
@@ -60,7 +61,8 @@ def decide_log_entry(
         case OperatorActionType.RETRY:
             return Resumed(operator, justification)
         case OperatorActionType.SKIP:
-            return Skipped(_choose_step_to_skip(request, target), operator, justification, request.evidence)
+            step = _choose_step_to_skip(request, target)
+            return Skipped(step, operator, justification, request.evidence, is_verified=not request.force)
         case OperatorActionType.CLOSE:
             if not request.force:
                 _require_no_outstanding_steps(target, decision)
@@ -107,10 +109,17 @@ def _choose_step_to_skip(request: OperatorRequest, target: SagaTarget) -> str:
             f"step {request.step} cannot be skipped; skippable steps: {', '.join(candidates)}", code="not-skippable"
         )
     name = request.step or candidates[0]
-    if target.saga.plan.step(name).undoes and not request.force:
-        problem = f"the keys that {name} must undo are not known, so no evidence can be checked"
-        raise ConflictError(f"{problem}; retry it, or use `force`, which is audited", code="not-skippable")
+    if not request.force:
+        _require_verifiable(target, name)
     return name
+
+
+def _require_verifiable(target: SagaTarget, name: str) -> None:
+    remedy = "so no evidence can be checked; retry it, or use `force`, which is audited"
+    if target.saga.plan.step(name).undoes:
+        raise ConflictError(f"the keys that {name} must undo are not known, {remedy}", code="not-skippable")
+    if target.state.step_state(name).message.startswith(f"{RECORD_LOST}:"):
+        raise ConflictError(f"the participant of {name} has lost its record, {remedy}", code="not-skippable")
 
 
 def _require_no_outstanding_steps(target: SagaTarget, decision: Decision) -> None:

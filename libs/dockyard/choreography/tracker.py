@@ -27,6 +27,7 @@ from dockyard.participant.action import Action
 from dockyard.payloads import Codec, codec_for, to_safe_text
 from dockyard.saga.log_entries import WAIT_TIMED_OUT
 from dockyard.saga.run import Failure, to_abort_failure
+from dockyard.saga.undo import success_events
 from dockyard.telemetry.logs import get_logger
 from dockyard.timers.firing import declare_timers
 from dockyard.timers.scheduler import Scheduler
@@ -238,8 +239,12 @@ class ChoreographyTracker:
             raise StartupError(f"the choreography {self.kind} cannot be aborted: declare its `on_abort` hook")
         if not self._has_subscriber:
             raise StartupError(f"the choreography {self.kind} gets no events: pass it as `tracker` to `subscribe`")
+        event_types = [event_type for step in self.steps for event_type in step[1:]]
         for step in self.steps:
             context.peer_address(step.action.participant)
+            if event_types.count(step.completed) == 1:  # A type that reports several outcomes proves none of them.
+                key = self.kind, step.action.participant, step.action.name
+                context.get(success_events)[key] = step.completed.__name__
         declare_timers(context, self._deadline)
         context.get(sql.start_maintenance)
 

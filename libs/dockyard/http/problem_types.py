@@ -225,6 +225,7 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),
     "pending": ProblemType("An outside system has accepted the request, and decides later.", CHECK_OUTCOME),
     "read-model-stale": ProblemType("The read model has not yet caught up with the requested position.", RETRY),
+    "record-lost": ProblemType("A participant has lost the record of an action that it must undo.", CHECK_OUTCOME),
     "replica-isolated": ProblemType("This replica cannot reach a service that another replica can reach.", RETRY),
     "shutting-down": ProblemType("This replica is shutting down.", RETRY),
     "backpressure": ProblemType("Accepted work lags too far behind, so new work is rejected.", SLOW_DOWN),

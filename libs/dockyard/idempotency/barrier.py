@@ -57,14 +57,18 @@ def _evaluate_undo(
     request: BarrierClaimRequest, own_row: BarrierRow | None, do_row: BarrierRow | None, *, may_be_purged: bool
 ) -> BarrierVerdict:
     """Classify a compensation: it runs once, and has nothing to undo if it has arrived before its action."""
+    may_be_purged = own_row.may_be_purged if own_row else may_be_purged
+    may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)
+    if do_row is not None and do_row.inserted_by is Operation.UNDO:
+        do_row = None  # It only blocks the action.
+    if request.action_succeeded and do_row is None and not may_be_purged:
+        return RecordLostVerdict()
     if own_row is not None:
         if not is_retry(request, own_row):
             return KeyReusedVerdict()
         if own_row.result is not None:
             return DuplicateVerdict(own_row.result)
-        may_be_purged = own_row.may_be_purged
-    may_be_purged |= request.key.transaction_id.startswith(CLIENT_KEY_PREFIX)
-    if do_row is None or do_row.inserted_by is Operation.UNDO:
+    if do_row is None:
         return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()
     if own_row is None and do_row.result is not None:
         return FirstAttemptVerdict(do_row.result)
@@ -114,6 +118,7 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
         coordinator: The service that must report the distributed transaction as ended before the record is purged.
         is_saga_step: True if the key alone identifies the request, so that a retry may have another fingerprint.
         is_choreographed: True if a choreography's rule makes the request.
+        action_succeeded: For a compensation, true if the coordinator knows that its action succeeded.
     """
 
     key: BarrierKey
@@ -124,6 +129,7 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
     coordinator: str = ""
     is_saga_step: bool = False
     is_choreographed: bool = False
+    action_succeeded: bool = False
 
 
 class FirstAttemptVerdict(msgspec.Struct, frozen=True):
@@ -170,6 +176,13 @@ class EmptyCompensationVerdict(msgspec.Struct, frozen=True):
     """
 
 
+class RecordLostVerdict(msgspec.Struct, frozen=True):
+    """The result of an idempotency check for a compensation whose action succeeded, but has no record.
+
+    No purge explains that, so the database has lost data. The check stores nothing, and a retry after a repair can run.
+    """
+
+
 class KeyReusedVerdict(msgspec.Struct, frozen=True):
     """The result of an idempotency check for a command whose key was already used with a different payload."""
 
@@ -181,6 +194,7 @@ BarrierVerdict = (
     | AlreadyCompensatedVerdict
     | ExpiredTransactionVerdict
     | EmptyCompensationVerdict
+    | RecordLostVerdict
     | KeyReusedVerdict
 )
 

@@ -18,6 +18,7 @@ from dockyard.idempotency.barrier import (
     BarrierRow,
     BarrierVerdict,
     Operation,
+    RecordLostVerdict,
     check_batch,
     do_key,
     evaluate_claim,
@@ -129,7 +130,7 @@ class PostgresBarrier:
         for request in requests:
             if request.key in existing:
                 log_changed_request(request, existing[request.key])
-        return [
+        verdicts = [
             evaluate_claim(
                 request,
                 existing.get(request.key),
@@ -138,6 +139,10 @@ class PostgresBarrier:
             )
             for request in requests
         ]
+        pairs = zip(requests, verdicts, strict=True)
+        if lost := {do_key(request.key) for request, verdict in pairs if isinstance(verdict, RecordLostVerdict)}:
+            await self.release([key for key in inserted if do_key(key) in lost])
+        return verdicts
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
         """Store the encoded results of commands in their idempotency records, to return to duplicates."""

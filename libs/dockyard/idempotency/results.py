@@ -31,6 +31,7 @@ from dockyard.idempotency.barrier import (
     FirstAttemptVerdict,
     InProgressVerdict,
     KeyReusedVerdict,
+    RecordLostVerdict,
 )
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.payloads import Codec, check_size, to_safe_text
@@ -81,6 +82,8 @@ class StoredResult(msgspec.Struct, frozen=True, omit_defaults=True):
 
 # A result to store and replay, or an error after which the command may run again.
 Outcome = StoredResult | Exception
+
+RECORD_LOST = "record-lost"
 
 NO_EFFECT = StoredResult()
 # The result of a try whose call to an outside system had no response when its hold was cancelled.
@@ -216,6 +219,12 @@ def known_result(verdict: BarrierVerdict) -> StoredResult | DockyardError | None
             )
         case EmptyCompensationVerdict():
             return NO_EFFECT
+        case RecordLostVerdict():
+            return InDoubtError(
+                "the action succeeded, but its participant has no record of it, as after a restore from a backup;"
+                " repair the participant's records, and retry",
+                code=RECORD_LOST,
+            )
         case KeyReusedVerdict():
             return key_reused_error()
         case FirstAttemptVerdict(do_result=stored) if (

@@ -51,6 +51,7 @@ class ActionCommand:
         variables: The caller's context variables, of which the handler gets a copy.
         is_saga_step: True if a retry gets the first attempt's result even if its request differs.
         is_choreographed: True if a choreography's rule has sent the command.
+        action_succeeded: For a compensation, true if the coordinator knows that its action succeeded.
         client_key: The client's idempotency key, if the service's own API runs the action.
         fingerprint: The content that must be equal in a retry. Defaults to the request.
         claim_request: The idempotency key and the fingerprint of the request.
@@ -73,6 +74,7 @@ class ActionCommand:
     variables: Variables = field(default_factory=copy_context, repr=False)
     is_saga_step: bool = False
     is_choreographed: bool = False
+    action_succeeded: bool = False
     client_key: str | None = field(default=None, repr=False)
     fingerprint: InitVar[object] = None
     claim_request: BarrierClaimRequest = field(init=False, repr=False)
@@ -91,6 +93,7 @@ class ActionCommand:
             coordinator=self.coordinator,
             is_saga_step=self.is_saga_step,
             is_choreographed=self.is_choreographed,
+            action_succeeded=self.action_succeeded,
         )
 
     @property

@@ -1,6 +1,7 @@
 """Actions whose whole effect is in the service's database, as declared with `Service.action`."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from enum import StrEnum
 from functools import partial
 from typing import Any, TypeGuard, TypeVar
@@ -156,6 +157,8 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
             if command.operation is Operation.DO:
                 return to_result(await prepares.prepare(command, deadline_at), self.action.result_codec)
             await prepares.finish(command)  # Its idempotency record is stored afterwards.
+            if command.action_succeeded:  # The rollback has removed the action's record together with its effect.
+                command = replace(command, action_succeeded=False)
         executor = context.get(self._create_executor)
         outcome = await executor.submit(
             command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds

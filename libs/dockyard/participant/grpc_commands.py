@@ -114,6 +114,7 @@ class ActionDispatcher:
             hold_timeout_ms=message.hold_timeout_ms,
             caller_seconds=message.time_left_ms / 1000 or math.inf,
             is_saga_step=bool(message.coordinator),
+            action_succeeded=message.action_succeeded,
         )
         result = await self._run(command)
         return action.result_codec.encode(result) if operation is Operation.DO else b""

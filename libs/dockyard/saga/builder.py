@@ -440,10 +440,12 @@ class Saga(Generic[InputT]):
         so the step must be the pivot or come after it.
 
         The step is retried and then parked if it cannot list the keys: the other saga may still start some, or its log
-        was purged. Without a `for_each`, a choreography or a purged first saga needs no log.
+        was purged. Without a `for_each`, a choreography or a purged first saga needs no log. It is also parked if
+        the participant has lost the record of a step that succeeded.
 
         Args:
-            action: The action to compensate. One of the coordinator's sagas or choreographies must call it.
+            action: The action to compensate. One of the coordinator's sagas or choreographies must call it, or have
+                called it in an earlier version. Keep the `undo` for as long as such a saga can be cancelled.
             step: Reverse only the step with this name, and its items.
             saga_id: A plain function `(run)` that returns the other saga's id, such as `f"{run.id}/refund-2"`. Defaults
                 to the saga whose id has no suffix.

@@ -145,9 +145,10 @@ def _with_saga_options(step: Step, declaration: Declaration, version: int, coord
         return replace(activity, prefetch=prefetch, group_commit=declaration.group_commit)
 
     if step.undoes:
-        actions = (other.undoes.action for other in declaration.steps.values() if other.undoes)
-        all_undone = frozenset((action.participant, action.name) for action in actions)
-        step = replace(step, undoes=replace(step.undoes, all_undone=all_undone))
+        undos = (other.undoes for other in declaration.steps.values() if other.undoes)
+        all_undone = frozenset((undo.action.participant, undo.action.name, undo.step) for undo in undos)
+        undoes = replace(step.undoes, undoing_saga=(declaration.name, version), all_undone=all_undone)
+        step = replace(step, undoes=undoes)
     return replace(step, do=configure(step.do), undo=configure(step.undo), on_pending=configure(step.on_pending))
 
 

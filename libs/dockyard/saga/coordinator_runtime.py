@@ -196,7 +196,7 @@ class CoordinatorRuntime:
             LOCAL: local_steps,
             EXTERNAL: IdempotentStepRunner(settings),
             WAIT: waits.WaitRunner(context.database, lambda: context.time_offset),
-            FINDER: StepFinder(context.database, self.load),
+            FINDER: StepFinder(context, self.load),
         }
         self.scheduler: SagaScheduler = SagaScheduler(
             [saga.plan for saga in sagas.values()],

@@ -93,6 +93,7 @@ class RemoteActivity:
         timeout_seconds: The timeout of each attempt. None selects the action's.
         hold_timeout_ms: How long a hold lasts before its participant asks for the outcome. 0 selects its default.
         function: For an external step, the application's function. `action` then belongs to the coordinator.
+        action_succeeded: For a compensation, true if its action is known to have succeeded, and so must have a record.
     """
 
     action: Action[Any, Any]
@@ -104,6 +105,7 @@ class RemoteActivity:
     timeout_seconds: float | None = None
     hold_timeout_ms: int = 0
     function: Callable[..., Awaitable[Any]] | None = None
+    action_succeeded: bool = False
 
     @property
     def participant(self) -> str:
@@ -182,8 +184,9 @@ class OtherSteps:
         action: The action that those steps call.
         step: Their declared name, or empty for all that call the action.
         saga_id: Returns the id of their saga. None selects the saga whose id has no suffix.
-        all_undone: The participant and the name of each action that the same saga undoes.
-        timeout_seconds: The timeout of each attempt to read that saga's log.
+        undoing_saga: The name and the version of the saga that has the `undo` step.
+        all_undone: The participant, the action and `step` of each `undo` step of that saga.
+        timeout_seconds: The timeout of each attempt to read the other saga's log.
     """
 
     participant: ClassVar[str] = FINDER
@@ -191,7 +194,8 @@ class OtherSteps:
     action: Action[Any, Any]
     step: str
     saga_id: Callable[[SagaRun[Any]], str] | None
-    all_undone: frozenset[tuple[str, str]] = frozenset()
+    undoing_saga: tuple[str, int] = ("", 0)
+    all_undone: frozenset[tuple[str, str, str]] = frozenset()
     timeout_seconds: float = TIMEOUT_SECONDS
 
 

@@ -90,13 +90,14 @@ class ItemsDecided(BaseLogEntry, frozen=True, tag="ItemsDecided", omit_defaults=
     """A saga log entry recording the items of a `for_each` step. It is durable before the first one is sent.
 
     If the saga has sensitive fields, `requests` is erased when it ends. For an `undo` step, `keys` are the keys that it
-    has found in the saga `saga_id`.
+    has found in the saga `saga_id`, and `succeeded` those whose action is known to have succeeded.
     """
 
     step: str
     keys: tuple[str, ...]
     requests: tuple[Any, ...] = ()
     saga_id: str = ""
+    succeeded: tuple[str, ...] = ()
 
 
 SelectionEntry = ConditionDecided | ItemsDecided
@@ -224,13 +225,14 @@ class Skipped(BaseLogEntry, frozen=True, tag="Skipped"):
     """A saga log entry recording that an operator marked a step of a parked saga as finished, with evidence.
 
     The step counts as done, or as compensated if the saga is compensating. That command is not sent again, and the saga
-    continues.
+    continues. Unless the skip was forced, it `is_verified` against the participant's records.
     """
 
     step: str
     operator: str
     justification: str
     evidence: str
+    is_verified: bool = False
 
 
 class ForceClosed(BaseLogEntry, frozen=True, tag="ForceClosed"):

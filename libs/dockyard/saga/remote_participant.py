@@ -97,6 +97,7 @@ class RemoteParticipant:
             request=_check_request(action, attempt.request),
             coordinator=self._coordinator,
             needs_compensation=activity.needs_compensation,
+            action_succeeded=activity.action_succeeded,
             hold_timeout_ms=activity.hold_timeout_ms,
             attempt=attempt.number,
             traceparent=trace_context.get("traceparent", ""),

@@ -131,8 +131,10 @@ def _item_step(step: Step, entry: ItemsDecided, index: int) -> Step:
 
 def _undo_step(step: Step, entry: ItemsDecided, index: int) -> Step:
     """Return the step that undoes one key. Once the first key is undone, the others must follow."""
+    assert isinstance(step.do, RemoteActivity)
     key = entry.keys[index]
-    undo = replace(step, do=_with_key(step.do, key), undoes=None, kind=StepKind.RETRIABLE if index else step.kind)
+    do = replace(step.do, key=key, action_succeeded=key in entry.succeeded)
+    undo = replace(step, do=do, undoes=None, kind=StepKind.RETRIABLE if index else step.kind)
     return undo if len(entry.keys) == 1 else replace(undo, name=_shorten(f"{step.name}:{key}"), item_of=step.name)
 
 

@@ -222,7 +222,8 @@ class StepInvoker:
         except DockyardError as error:
             kind = FaultKind.UNAVAILABLE if isinstance(error, UnavailableError) else FaultKind.IN_DOUBT
             return StepFailed(attempt.step, attempt.number, kind, to_safe_text(error.message))
-        return ItemsDecided(attempt.step, tuple(keys), saga_id=saga_id)
+        succeeded = tuple(key for key, has_succeeded in keys.items() if has_succeeded)
+        return ItemsDecided(attempt.step, tuple(keys), saga_id=saga_id, succeeded=succeeded)
 
     async def _record_pending(
         self, saga: SagaPlan, step: Step, attempt: ActivityAttempt, pending: PendingError
@@ -293,6 +294,8 @@ class StepInvoker:
 
     async def _perform(self, step: Step, state: SagaState, attempt: ActivityAttempt) -> Any:
         activity, name = step.activity_for(attempt.operation), f"{step.declared_name}.{attempt.operation}"
+        if attempt.operation == Operation.UNDO and isinstance(activity, RemoteActivity):
+            activity = replace_fields(activity, action_succeeded=step.name in state.results)
         failpoint(f"saga.before-call:{name}")
         try:
             result = await self._execute(activity, _with_request(activity, state, attempt, self._clock))

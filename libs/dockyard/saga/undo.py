@@ -5,26 +5,28 @@ cannot be sure to have every key fails, so its saga retries and is then parked.
 """
 
 import json
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any
+import operator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from typing import Any, NamedTuple
 
 from sqlalchemy import text
 
-from dockyard.db.connection import Rows
-from dockyard.db.database import Database
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.db.connection import Connection, Rows
 from dockyard.errors import ConflictError
+from dockyard.execution_mode import ExecutionMode
 from dockyard.participant.action import Action
 from dockyard.saga.definition import InvalidSagaDefinitionError, OtherSteps, SagaPlan, StepKind
 from dockyard.saga.description import StepDescription, describe_steps
 from dockyard.saga.log import StoredSaga
-from dockyard.saga.log_entries import ConditionDecided
+from dockyard.saga.log_entries import AnyLogEntry, ConditionDecided, Skipped, UndoDone
 from dockyard.saga.run import transaction_id_of
 from dockyard.saga.selection import item_key, step_key
-from dockyard.saga.state_machine import fold
+from dockyard.saga.state_machine import SagaState, fold
 from dockyard.saga.step_invoker import ActivityAttempt
 
-SELECT_STEPS = text(
-    "SELECT steps::text FROM dockyard.saga_versions WHERE (saga, version, steps_hash) = (:saga, :version, :steps_hash)"
+SELECT_VERSIONS = text(
+    "SELECT saga, version, steps_hash, steps::text FROM dockyard.saga_versions WHERE saga IN (:undone, :undoing)"
 )
 SELECT_LATER_STEPS = text(
     """
@@ -33,69 +35,155 @@ SELECT_LATER_STEPS = text(
     """
 )
 SELECT_ALL_STEPS = text("SELECT steps::text FROM dockyard.saga_versions ORDER BY saga, version, steps_hash")
-IS_CHOREOGRAPHED = text("SELECT true FROM dockyard.tracked_choreographies WHERE transaction_id = :id")
+SELECT_CHOREOGRAPHY = text(
+    """
+    SELECT kind, ARRAY(SELECT event FROM dockyard.choreography_events WHERE transaction_id = :id) AS events
+      FROM dockyard.tracked_choreographies WHERE transaction_id = :id
+    """
+)
+
+Steps = Sequence[StepDescription]
+# The keys to undo, latest first, each with whether its action is known to have succeeded.
+FoundKeys = dict[str, bool]
+
+
+class _Version(NamedTuple):
+    """A row of `saga_versions`."""
+
+    saga: str
+    number: int
+    steps_hash: str
+    steps: Steps
+
+
+def success_events(_: FrameworkContext) -> dict[tuple[str, str, str], str]:
+    """Create the map from a choreography's kind, a participant and an action to the event that reports its success.
+
+    Get it with `context.get`. Each tracker adds its steps at startup.
+    """
+    return {}
 
 
 class StepFinder:
     """The participant that lists the keys for an `undo` step."""
 
-    def __init__(self, database: Database, load: Callable[[str], Awaitable[StoredSaga | None]]) -> None:
-        self._database = database
+    def __init__(self, context: FrameworkContext, load: Callable[[str], Awaitable[StoredSaga | None]]) -> None:
+        self._database = context.database
+        self._success_events = context.get(success_events)
         self._load = load
 
-    async def execute(self, wanted: OtherSteps, attempt: ActivityAttempt) -> list[str]:
-        """Return the keys of the saga `attempt.saga_id` to undo, latest first. Raises `ConflictError` if in doubt."""
-        saga_id = attempt.saga_id
-        is_first = saga_id == transaction_id_of(saga_id)
+    async def execute(self, wanted: OtherSteps, attempt: ActivityAttempt) -> FoundKeys:
+        """Return the keys of the saga `attempt.saga_id` to undo. Raises `ConflictError` if in doubt."""
+        saga_id, action = attempt.saga_id, wanted.action
         stored = await self._load(saga_id)
-        if stored is None and not is_first:
+        if stored is None and saga_id != transaction_id_of(saga_id):
             raise ConflictError(f"the saga {saga_id} has not started, or its log was purged")
         async with self._database.read() as connection:
             if stored is not None:
-                instance = stored.instance
-                version = {"saga": instance.saga, "version": instance.version, "steps_hash": instance.steps_hash}
-                steps = json.loads(await connection.scalar(SELECT_STEPS, version))
-                if is_first and not _calls_of(wanted.action, steps):
-                    later = _parse_all(await connection.execute(SELECT_LATER_STEPS, {"id": saga_id}))
-                    _check_nothing_is_missed(wanted, saga_id, steps, later)
-                    return [wanted.step or wanted.action.name]  # In case `Coordinator.call` has sent it.
-                return _list_keys(wanted, stored, _calls_of(wanted.action, steps))
-            if await connection.scalar(IS_CHOREOGRAPHED, {"id": saga_id}):
-                if wanted.step not in {"", wanted.action.name}:
+                return await _find_in_log(connection, wanted, stored)
+            if tracked := (await connection.execute(SELECT_CHOREOGRAPHY, {"id": saga_id})).one_or_none():
+                if wanted.step not in {"", action.name}:
                     raise ConflictError(f"{saga_id} is choreographed, so it has no step {wanted.step}: omit `step`")
-                return [wanted.action.name]
+                success = self._success_events.get((tracked.kind, action.participant, action.name))
+                return {action.name: success in tracked.events}
             return _guess_keys(wanted, saga_id, _parse_all(await connection.execute(SELECT_ALL_STEPS)))
+
+
+async def _find_in_log(connection: Connection, wanted: OtherSteps, stored: StoredSaga) -> FoundKeys:
+    instance, saga_id = stored.instance, stored.instance.saga_id
+    rows = await connection.execute(SELECT_VERSIONS, {"undone": instance.saga, "undoing": wanted.undoing_saga[0]})
+    versions = [_Version(row.saga, row.version, row.steps_hash, json.loads(row.steps)) for row in rows]
+    started = next(item for item in versions if item[:3] == (instance.saga, instance.version, instance.steps_hash))
+    if forgotten := _list_keys(stored, started.steps, _find_forgotten_steps(wanted, started, versions)):
+        name, version = wanted.undoing_saga
+        raise ConflictError(
+            f"the saga {saga_id} has the steps {', '.join(forgotten)}, which version {version} of {name} does not undo,"
+            " although another version does: start a cancellation that has their `undo`"
+        )
+    if calls := _wanted_calls(wanted, started.steps):
+        return _list_keys(stored, started.steps, calls)
+    _check_may_lack_step(wanted, saga_id, started)
+    if _wanted_calls(wanted, _parse_all(await connection.execute(SELECT_LATER_STEPS, {"id": saga_id}))):
+        raise ConflictError(
+            f"the saga {saga_id} does not call {wanted.action.name}, but a later one does: pass `saga_id`"
+        )
+    _check_step_is_not_replaced(wanted, saga_id, started, versions)
+    return {step_key(wanted.step or wanted.action.name, saga_id): False}  # In case `Coordinator.call` has sent it.
 
 
 def _parse_all(versions: Rows) -> list[StepDescription]:
     return [step for steps in versions.column() for step in json.loads(steps)]
 
 
-def _check_nothing_is_missed(
-    wanted: OtherSteps, saga_id: str, steps: Iterable[StepDescription], later_steps: Iterable[StepDescription]
+def _find_forgotten_steps(wanted: OtherSteps, started: _Version, versions: Sequence[_Version]) -> Steps:
+    """Return the steps that a release has removed or added together with their `undo`, if that is missing now.
+
+    The cancellation is then too new or too old for the saga. If only an `undo` has changed, the difference is intended.
+    """
+    name, number = wanted.undoing_saga
+    forgotten = []
+    for precedes in (operator.le, operator.ge):  # Finds the removed steps, and then the added ones.
+        undoing = (other for other in versions if other.saga == name and precedes(other.number, number))
+        undos = {_identify(step) for other in undoing for step in other.steps if step["operation"] == "undo"}
+        others = [other for other in versions if other.saga == started.saga and precedes(started.number, other.number)]
+        forgotten += [
+            step
+            for step in started.steps
+            if _is_undone(step, undos)
+            and not _is_undone(step, wanted.all_undone)
+            and any(_identify(step) not in map(_identify, other.steps) for other in others)
+        ]
+    return forgotten
+
+
+def _check_may_lack_step(wanted: OtherSteps, saga_id: str, started: _Version) -> None:
+    """Refuse to skip a step that a saga lacks, if the step may have another name, or `saga_id` may be wrong."""
+    calls = _calls_of(wanted.action, started.steps)
+    is_right_saga = saga_id == transaction_id_of(saga_id) or (
+        started.number > 1 and any(_is_undone(step, wanted.all_undone) for step in started.steps)
+    )
+    if not (is_right_saga and all(_is_undone(step, wanted.all_undone) for step in calls)):
+        names = ", ".join(step["key"] for step in calls) or "none"
+        raise ConflictError(f"the saga {saga_id} has no such step; its steps that call {wanted.action.name}: {names}")
+
+
+def _check_step_is_not_replaced(
+    wanted: OtherSteps, saga_id: str, started: _Version, versions: Sequence[_Version]
 ) -> None:
-    """Refuse to skip an action that the first saga lacks, if a later saga or another action may have its effect."""
-    if _calls_of(wanted.action, later_steps):
-        raise ConflictError(
-            f"the saga {saga_id} does not call {wanted.action.name}, but a later one does: pass `saga_id`"
-        )
-    calls = (step for step in steps if step["mode"] and step["operation"] == "do")
-    effects = (step for step in calls if step["has_compensation"] or step["kind"] == StepKind.PIVOT)
-    if kept := [step["key"] for step in effects if (step["participant"], step["action"]) not in wanted.all_undone]:
+    """Refuse to skip a step that a saga lacks, if another action may have its effect.
+
+    An action that any version has beside the missing step does not replace it.
+    """
+    with_step = (other for other in versions if other.saga == started.saga and _wanted_calls(wanted, other.steps))
+    beside = {_identify(step) for other in with_step for step in other.steps}
+    undone = {(participant, action) for participant, action, _ in wanted.all_undone}
+    calls = (step for step in started.steps if step["mode"] and step["operation"] == "do")
+    effects = (_identify(step) for step in calls if step["has_compensation"] or step["kind"] == StepKind.PIVOT)
+    if kept := [effect[2] for effect in effects if effect[:2] not in undone and effect not in beside]:
         raise ConflictError(
             f"the saga {saga_id} does not call {wanted.action.name}, and no `undo` reverses its steps"
             f" {', '.join(kept)}: undo those too, or start another kind of cancellation for it"
         )
 
 
-def _list_keys(wanted: OtherSteps, stored: StoredSaga, calls: Sequence[StepDescription]) -> list[str]:
+def _identify(step: StepDescription) -> tuple[str, str, str]:
+    return step["participant"], step["action"], step["key"]
+
+
+def _is_undone(step: StepDescription, undos: Collection[tuple[str, str, str]]) -> bool:
+    """Return whether one of `undos` names a step, or all steps of its action."""
+    participant, action, key = _identify(step)
+    return step["operation"] == "do" and any((participant, action, name) in undos for name in ("", key))
+
+
+def _list_keys(stored: StoredSaga, all_steps: Steps, steps: Steps) -> FoundKeys:
     """Return the keys of a saga's steps and items. Undoing a key that was never sent has no effect, and blocks it."""
     saga_id, state = stored.instance.saga_id, fold(stored.entries)
-    if not (steps := [step for step in calls if wanted.step in {"", step["key"]}]):
-        names = ", ".join(step["key"] for step in calls) or "none"
-        raise ConflictError(f"the saga {saga_id} has no such step; its steps that call {wanted.action.name}: {names}")
     not_needed = {entry.step for entry in stored.entries if isinstance(entry, ConditionDecided) and not entry.value}
-    keys = []
+    succeeded = _list_succeeded(stored.entries, state)
+    # A rollback removes the record of a prepare, so only the commit proves that there is one.
+    commits = {step["key"]: step["name"] for step in all_steps if step["operation"] == "confirm"}
+    keys: FoundKeys = {}
     for step in (step for step in steps if step["name"] not in not_needed):
         name, key = step["name"], step_key(step["key"], saga_id)
         items = state.results.get(name, ()) if step.get("selector") == "for_each" else None
@@ -104,23 +192,35 @@ def _list_keys(wanted: OtherSteps, stored: StoredSaga, calls: Sequence[StepDescr
             must_wait |= not all(state.step_state(sent).done for sent in _expand(name, items))
         if must_wait and not (state.outcome or state.undo or state.step_state(name).done):
             raise ConflictError(f"the saga {saga_id} may still run {name}: abort it, or let it continue")
-        keys += _expand(key, items)
-    return keys[::-1]
+        proofs = _expand(commits[step["key"]] if step["mode"] == ExecutionMode.PREPARE else name, items)
+        keys |= {sent: proof in succeeded for sent, proof in zip(_expand(key, items), proofs, strict=True)}
+    return dict(reversed(keys.items()))
+
+
+def _list_succeeded(entries: Sequence[AnyLogEntry], state: SagaState) -> set[str]:
+    """Return the steps whose participant has reported a success, and no compensation. A forced skip proves neither."""
+    verified = {entry.step for entry in entries if isinstance(entry, Skipped) and entry.is_verified}
+    undone = {entry.step for entry in entries if isinstance(entry, UndoDone)}
+    return {name for name in {*state.results, *verified} - undone if state.step_state(name).done}
 
 
 def _expand(key: str, items: Iterable[str] | None) -> list[str]:
     return [key] if items is None else [item_key(key, item) for item in items]
 
 
-def _guess_keys(wanted: OtherSteps, saga_id: str, stored_steps: Iterable[StepDescription]) -> list[str]:
+def _guess_keys(wanted: OtherSteps, saga_id: str, stored_steps: Steps) -> FoundKeys:
     """Return every key that a transaction without a log may have used, in any version of any saga."""
-    steps = [step for step in _calls_of(wanted.action, stored_steps) if wanted.step in {"", step["key"]}]
+    steps = _wanted_calls(wanted, stored_steps)
     if any(step.get("selector") == "for_each" for step in steps):
         raise ConflictError(
             f"the items of {wanted.action.name} cannot be listed: the saga {saga_id} has not started, or its log was"
             " purged after TRANSACTION_HISTORY_RETENTION_DAYS"
         )
-    return list(dict.fromkeys([*(step["key"] for step in reversed(steps)), wanted.step or wanted.action.name]))
+    return dict.fromkeys([*(step["key"] for step in reversed(steps)), wanted.step or wanted.action.name], False)
+
+
+def _wanted_calls(wanted: OtherSteps, steps: Steps) -> Steps:
+    return [step for step in _calls_of(wanted.action, steps) if wanted.step in {"", step["key"]}]
 
 
 def _calls_of(action: Action[Any, Any], steps: Iterable[StepDescription]) -> list[StepDescription]:
@@ -129,7 +229,12 @@ def _calls_of(action: Action[Any, Any], steps: Iterable[StepDescription]) -> lis
 
 
 def check_undo_steps(plans: Sequence[SagaPlan], choreographed: Iterable[Action[Any, Any]]) -> None:
-    """Raise `InvalidSagaDefinitionError` for an `undo` of a step that none of a coordinator's declarations has."""
+    """Raise `InvalidSagaDefinitionError` for an `undo` of a step that a coordinator cannot ever have had.
+
+    An `undo` must outlive its step. The stored versions cannot tell which steps there were: a new database has none.
+    """
+    if any(plan.version > 1 for plan in plans):
+        return
     declared = [step for plan in plans for step in describe_steps(plan)]
     plain = {(action.participant, action.name) for action in choreographed}
     for plan in plans:
@@ -141,7 +246,8 @@ def check_undo_steps(plans: Sequence[SagaPlan], choreographed: Iterable[Action[A
                 raise InvalidSagaDefinitionError(
                     f"saga {plan.name} undoes {wanted.step or action.name}, but no saga or choreography that is passed"
                     f" to `service.coordinator` has such a step; those that call {action.participant}.{action.name}:"
-                    f" {', '.join(sorted(names)) or 'none'}"
+                    f" {', '.join(sorted(names)) or 'none'}. If a release has removed the step, keep the `undo` for"
+                    " earlier transactions, and raise the `version` of the step's saga, or keep its `TrackedStep`"
                 )
 
 

@@ -98,7 +98,7 @@ class ScriptedParticipants:
         """Answer one attempt of a step, a compensation or a hook."""
         assert attempt.run is not None
         if isinstance(activity, OtherSteps):
-            return [activity.step or activity.action.name]  # No other saga is simulated.
+            return {activity.step or activity.action.name: False}  # No other saga is simulated.
         step = self.declared.get(attempt.step.partition(":")[0])
         if isinstance(activity, LocalActivity):
             return await self._execute_local(activity, step, attempt, attempt.run)

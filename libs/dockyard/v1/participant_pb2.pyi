@@ -138,6 +138,7 @@ class Command(_message.Message):
     TRACESTATE_FIELD_NUMBER: _builtins.int
     BAGGAGE_FIELD_NUMBER: _builtins.int
     NEEDS_COMPENSATION_FIELD_NUMBER: _builtins.int
+    ACTION_SUCCEEDED_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
     action: _builtins.str
     """The name of the action, such as "reserve-room"."""
@@ -171,6 +172,10 @@ class Command(_message.Message):
     """True if the coordinator may have to compensate this action. A participant that has no compensation for it rejects
     the command before it takes effect.
     """
+    action_succeeded: _builtins.bool
+    """For a compensation: true if the coordinator knows that the action succeeded. A participant that has no record of
+    the action, and cannot have purged it, stores nothing and responds with the in-doubt fault "record-lost".
+    """
     def __init__(
         self,
         *,
@@ -188,10 +193,11 @@ class Command(_message.Message):
         tracestate: _builtins.str = ...,
         baggage: _builtins.str = ...,
         needs_compensation: _builtins.bool = ...,
+        action_succeeded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "action_succeeded", b"action_succeeded", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

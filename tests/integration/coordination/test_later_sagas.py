@@ -4,16 +4,19 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
+from itertools import count
 from typing import Any
 
 import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from dockyard import Action, ConflictError, RejectedError, RetryPolicy, Saga, SagaRun, Service, Transaction
+from dockyard import Action, ConflictError, RejectedError, RetryPolicy, Saga, SagaRun, Service, Topic, Transaction
 from dockyard.audit import audit
+from dockyard.choreography import ChoreographyTracker, TrackedStep
 from examples.how_to import refunds
 from tests.conftest import DatabaseFactory
+from tests.event_delivery import deliver
 from tests.integration.coordinator.trips import until_joined
 from tests.running_service import RunningService, run_service
 from tests.tokens import PEER_SECRET, bearer
@@ -24,6 +27,14 @@ POST = text("INSERT INTO ledger (transaction_id, step, amount) VALUES (:id, :ste
 OPTIONS: dict[str, Any] = {"retry": RetryPolicy(3, 0, 0.01), "timeout_seconds": WAIT_TIMEOUT_SECONDS}
 # The bank refuses to return this amount.
 FINAL_AMOUNT = 13
+LOSE_RECORDS = "WITH lost AS (DELETE FROM dockyard.barrier RETURNING *) SELECT json_agg(lost)::text FROM lost"
+REPAIR_RECORDS = (
+    "INSERT INTO dockyard.barrier SELECT * FROM json_populate_recordset(NULL::dockyard.barrier, $1::text::json)"
+)
+
+every_variant = pytest.mark.parametrize(
+    "variant", [lambda saga: saga, Saga.as_tcc, Saga.as_two_phase], ids=["saga", "tcc", "twophase"]
+)
 
 
 @dataclass(frozen=True)
@@ -66,13 +77,19 @@ def declare_bank() -> Service:
     async def confirm(tx: Transaction, payment: Payment) -> None: ...
 
     pay.try_(pay.function)
-    bank.action(TRANSFER)(pay.function)
+    transfer = bank.action(TRANSFER)(pay.function)
+    transfer.compensate(recall)
+
+    @transfer.find
+    async def find_transfer(tx: Transaction) -> Payment:
+        return Payment(1)
+
     return bank
 
 
 def declare_order(*, can_wait: bool = False, has_items: bool = True, step: str = "fee") -> Saga[Order]:
     """Declare a saga that books its total locally, and pays a fee of 1 and each amount."""
-    saga = Saga("order", input=Order)
+    saga = Saga("order", input=Order, completion_retry=OPTIONS["retry"])
 
     @saga.local(timeout_seconds=WAIT_TIMEOUT_SECONDS)
     async def book(tx: Transaction, run: SagaRun[Order]) -> None:
@@ -111,9 +128,10 @@ def declare_named_undo() -> Saga[Order]:
 class Market:
     """A coordinator with these sagas, and its participant."""
 
-    def __init__(self, bank: RunningService, url: str, *sagas: Saga[Order]) -> None:
+    def __init__(self, bank: RunningService, url: str, *sagas: Saga[Order], **options: Any) -> None:
         self.bank, self.url, self.service = bank, url, Service("market")
-        self.sagas = self.service.coordinator(*sagas)
+        self.sagas = self.service.coordinator(*sagas, **options)
+        self._action_numbers = count()
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator["Market"]:
@@ -140,11 +158,19 @@ class Market:
         return str(reason)
 
     async def act(self, action: str, saga_id: str, **fields: object) -> Any:
-        headers = {"Idempotency-Key": action, **bearer("olga", "operator")}
+        headers = {"Idempotency-Key": f"{action}-{next(self._action_numbers)}", **bearer("olga", "operator")}
         body = {"justification": "a test", **fields}
         return (
             await self.market.admin_http.post(f"/v1/transactions/{saga_id}/{action}", json=body, headers=headers)
         ).json()
+
+    async def state_after(self, action: str, saga_id: str, **fields: object) -> str:
+        assert "code" not in await self.act(action, saga_id, **fields)
+        stopped = (
+            "SELECT FROM dockyard.sagas WHERE saga_id = $1 AND status IN ('parked', 'ended') AND NOT should_resume"
+        )
+        await until(lambda: self.market.rows(stopped, saga_id))
+        return (await self.sagas.wait(saga_id, WAIT_TIMEOUT_SECONDS)).state
 
 
 @asynccontextmanager
@@ -172,9 +198,7 @@ async def start(make_database: DatabaseFactory) -> AsyncIterator[Start]:
         yield lambda *sagas: Market(bank, url, *sagas).running()
 
 
-@pytest.mark.parametrize(
-    "variant", [lambda saga: saga, Saga.as_tcc, Saga.as_two_phase], ids=["saga", "tcc", "twophase"]
-)
+@every_variant
 async def test_each_saga_has_its_own_effects_and_undo_reverses_those_of_one(
     start: Start, variant: Callable[[Saga[Order]], Saga[Order]]
 ) -> None:
@@ -323,6 +347,119 @@ async def test_undo_of_an_action_that_the_saga_lacks_needs_an_undo_of_those_it_h
         await market.run(cancel, f"{order_id}/cancel", state=state)
         await market.run(newer, f"{order_id}/transfer")
         await market.run(cancel, f"{order_id}/cancel-again", state="parked")
+
+
+def declare_release(
+    version: int, deposit: Action[Payment, Payment], *, takes: bool, returns: bool
+) -> list[Saga[Order]]:
+    """Declare an order with a fee, and its cancellation. They may also take and return a deposit."""
+    order, cancel = (Saga(name, input=Order, version=version) for name in ("order", "cancel"))
+    order.step(PAY, lambda run: Payment(1), name="fee", **OPTIONS)
+    cancel.undo(PAY, step="fee", pivot=True, **OPTIONS)
+    if takes:
+        order.step(deposit, lambda run: Payment(10), name="deposit", **OPTIONS)
+    if returns:
+        cancel.undo(deposit, step="deposit", **OPTIONS)
+    if deposit is PAY:
+        order.step(TRANSFER, lambda run: Payment(0), name="never-undone", **OPTIONS)
+    return [order, cancel]
+
+
+@pytest.mark.parametrize("deposit", [PAY, TRANSFER], ids=["shared-action", "own-action"])
+async def test_undo_outlives_its_step(start: Start, deposit: Action[Payment, Payment]) -> None:
+    order, cancel = declare_release(1, deposit, takes=True, returns=True)
+    async with start(order, cancel) as market:
+        old_id = await market.run(order, "")
+    order, cancel = declare_release(2, deposit, takes=False, returns=True)
+    async with start(order, cancel) as market:
+        for order_id in (old_id, await market.run(order, "")):
+            await market.run(cancel, f"{order_id}/cancel")
+        assert await market.paid() == {}
+
+
+@pytest.mark.parametrize(
+    ("version", "takes", "state"),
+    [(3, False, "parked"), (1, False, "parked"), (3, True, "completed")],
+    ids=["both-removed", "rolled-back", "no-longer-refundable"],
+)
+async def test_cancellation_is_parked_if_a_release_lacks_a_step_and_its_undo(
+    start: Start, version: int, takes: bool, state: str
+) -> None:
+    order, cancel = declare_release(2, TRANSFER, takes=True, returns=True)
+    async with start(order, cancel) as market:
+        old_id = await market.run(order, "")
+    order, cancel = declare_release(version, TRANSFER, takes=takes, returns=False)
+    async with start(order, cancel) as market:
+        await market.run(cancel, f"{old_id}/cancel", state=state)
+        await market.run(cancel, f"{await market.run(order, '')}/cancel")
+
+
+@every_variant
+async def test_cancellation_is_parked_until_a_lost_record_is_repaired(
+    start: Start, variant: Callable[[Saga[Order]], Saga[Order]]
+) -> None:
+    order, cancel = variant(declare_order()), declare_undo()
+    async with start(order, cancel) as market:
+        order_id = await market.run(order, "", Order((10,)))
+        rejected_id = await market.run(order, "", Order(is_rejected=True), "compensated")
+        [(records,)] = await market.bank.rows(LOSE_RECORDS)
+        cancel_id = await market.run(cancel, f"{order_id}/cancel", state="parked")
+        assert await market.state_after("retry", cancel_id) == "parked"
+        assert "record-lost" in await market.parked_reason()
+
+        await market.bank.rows(REPAIR_RECORDS, records)
+        assert (await market.state_after("retry", cancel_id), await market.paid()) == ("completed", {})
+        await market.bank.rows(LOSE_RECORDS)
+        await market.run(cancel, f"{rejected_id}/cancel")
+
+
+async def test_compensation_of_a_lost_record_is_parked_and_only_force_skips_it(start: Start) -> None:
+    order = declare_order(can_wait=True)
+    async with start(order) as market:
+        order_id = await market.run(order, "", Order(needs_approval=True), "waiting")
+        await market.bank.rows(LOSE_RECORDS)
+        assert await market.state_after("compensate", order_id) == "parked"
+        assert (await market.act("skip", order_id, evidence="the bank has nothing"))["code"] == "not-skippable"
+        assert await market.state_after("skip", order_id, evidence="paid in cash", force=True) == "compensated"
+
+
+async def test_undo_needs_no_record_after_a_forced_skip_or_a_possible_purge(start: Start) -> None:
+    order, cancel = Saga("order", input=Order), Saga("cancel", input=Order)
+    order.step(PAY, lambda run: Payment(0), pivot=True, **OPTIONS)
+    order.step(TRANSFER, lambda run: Payment(run.input.amounts[0]), **OPTIONS)
+    cancel.undo(TRANSFER, pivot=True, **OPTIONS)
+    async with start(order, cancel) as market:
+        skipped_id = await market.run(order, "", state="parked")
+        assert await market.state_after("skip", skipped_id, evidence="waived", force=True) == "completed"
+        await market.run(cancel, f"{skipped_id}/cancel")
+
+        purged_id = await market.run(order, "", Order((1,)))
+        await market.bank.rows(LOSE_RECORDS)
+        await market.bank.rows("INSERT INTO dockyard.barrier_purge_watermark VALUES ('ord_', $1)", purged_id)
+        await market.run(cancel, f"{purged_id}/cancel")
+        assert await market.paid() == {}
+
+
+async def test_undo_needs_the_record_of_a_step_that_a_tracker_saw_succeed(make_database: DatabaseFactory) -> None:
+    topic, cancel = Topic("payments", events=[Payment], publishers=["bank"], subscribers=["market"]), declare_undo()
+    steps = [TrackedStep(PAY, completed=Payment, rejected=Order)]
+    tracker = ChoreographyTracker("order", start_event=Order, abort_event=Order, steps=steps)
+
+    @tracker.on_abort
+    async def ignore(tx: Transaction, event: object) -> None: ...
+
+    async with run_bank(declare_bank(), await make_database("bank", seed_sql=[LEDGER])) as bank:
+        market = Market(bank, await make_database("market", seed_sql=[LEDGER]), cancel, choreographies=[tracker])
+        market.service.subscribe(topic, Payment, tracker=tracker)(ignore)
+        async with market.running():
+            async with market.service.transaction() as tx:
+                paid_id, unpaid_id = tx.new_id("ord"), tx.new_id("ord")
+                tracker.start(tx, paid_id)
+                tracker.start(tx, unpaid_id)
+            await deliver(market.service, topic, (paid_id, Payment(1)))
+            await market.run(cancel, f"{unpaid_id}/cancel")
+            await market.run(cancel, f"{paid_id}/cancel", state="parked")
+            assert "record-lost" in await market.parked_reason()
 
 
 async def test_start_that_would_have_no_effect_is_refused(start: Start) -> None:

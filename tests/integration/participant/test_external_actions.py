@@ -216,6 +216,18 @@ async def test_a_call_with_a_lost_response_is_repeated_and_recorded_once(
 
 
 @every_mode
+async def test_an_action_whose_record_is_lost_is_undone_after_the_repair(visas: Replica, mode: ExecutionMode) -> None:
+    async def undo() -> object:
+        return await visas.running.execute(APPLY, "t1", None, UNDO, mode=mode, action_succeeded=True)
+
+    for _ in range(2):
+        with pytest.raises(InDoubtError, match="has no record"):
+            await undo()
+    assert await visas.send(DO, mode) == "done"
+    assert await undo() is not None
+
+
+@every_mode
 async def test_a_rejection_is_final(visas: Replica, consulate: Consulate, mode: ExecutionMode) -> None:
     for _ in range(2):
         with pytest.raises(RejectedError, match="was refused") as rejection:

@@ -82,9 +82,16 @@ MUTANTS = (
     Mutant(
         "undo: the items of the other saga are left out",
         "libs/dockyard/saga/undo.py",
-        "keys += _expand(key, items)",
-        "keys.append(key)",
+        "zip(_expand(key, items), proofs, strict=True)",
+        "zip([key], proofs)",
         (f"{LATER_SAGAS}::test_each_saga_has_its_own_effects_and_undo_reverses_those_of_one",),
+    ),
+    Mutant(
+        "undo: a lost record counts as nothing to undo",
+        "libs/dockyard/idempotency/barrier.py",
+        "if request.action_succeeded and",
+        "if False and",
+        (f"{LATER_SAGAS}::test_cancellation_is_parked_until_a_lost_record_is_repaired",),
     ),
     Mutant(
         "undo: it finishes while the other saga may still start items",
