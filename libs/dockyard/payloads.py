@@ -87,7 +87,7 @@ class Codec(Generic[T]):
         return data
 
     def decode(self, data: bytes) -> T:
-        """Parse the result of `encode`. Raises `InvalidRequestError` if the data is not valid for the type."""
+        """Parse the result of `encode`. Raises `InvalidRequestError` for invalid data, whatever a validator raises."""
         with self._reporting_invalid_data():
             data, unset = _split_unset(data) if self._keeps_unset and not self._is_protobuf else (data, {})
             if self._is_protobuf:
@@ -162,6 +162,10 @@ class Codec(Generic[T]):
             raise _MismatchError(f"invalid {self.name}: {error}") from error
         except (DecodeError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise InvalidRequestError(f"invalid {self.name}: {error}") from error
+        except InvalidRequestError:
+            raise
+        except Exception as error:  # Validators may raise anything, and its text may quote the input.
+            raise _MismatchError(f"invalid {self.name}: a validator raised {type(error).__name__}") from error
 
 
 def _parse_model(model: pydantic.TypeAdapter[Any], data: bytes) -> Any:

@@ -18,7 +18,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.type_pb2 import Field, Option
 from pydantic import BaseModel, ConfigDict
 
-from dockyard.errors import InvalidRequestError, UnknownContractError
+from dockyard.errors import InvalidRequestError, RejectedError, UnavailableError, UnknownContractError
 from dockyard.http import RequestBody
 from dockyard.payloads import Codec
 
@@ -168,6 +168,22 @@ def test_value_that_would_change_is_refused(value: Any) -> None:
     for encode in (Codec(type(value)).encode, Codec(type(value)).to_json):
         with pytest.raises(TypeError, match="cannot be sent or stored"):
             encode(value)
+
+
+@pytest.mark.parametrize("error", [KeyError, RejectedError, UnavailableError])
+@pytest.mark.parametrize("declare", [dataclass, pydantic.dataclasses.dataclass])
+def test_any_error_of_a_validator_means_invalid_data(error: type[Exception], declare: Any) -> None:
+    @declare
+    class Renewal:
+        tariff: str
+
+        def __post_init__(self) -> None:
+            raise error(self.tariff)
+
+    with pytest.raises(InvalidRequestError, match=f"^invalid Renewal: a validator raised {error.__name__}$"):
+        Codec(Renewal).from_json({"tariff": "basic"})
+    with pytest.raises(UnknownContractError):
+        Codec(Renewal).receive(b'{"tariff": "basic"}')
 
 
 def test_refusal_names_the_place_but_not_the_value() -> None:

@@ -7,7 +7,7 @@ from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of, make_read_only
 from dockyard.eventsourcing.events import RecordedEvent
-from dockyard.eventsourcing.snapshots import SNAPSHOT_ERRORS, SnapshotCodec
+from dockyard.eventsourcing.snapshots import SnapshotCodec
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
 
@@ -42,7 +42,7 @@ async def _load_from_snapshots(
     for key, (state, events) in (await store.load_from_snapshots(stream_type, ids, snapshots.schema)).items():
         try:
             streams[key] = (None if state is None else snapshots.decode(state), events)
-        except SNAPSHOT_ERRORS as error:  # A class that an annotation names has changed.
+        except Exception as error:  # noqa: BLE001  # A class in the state has changed. Validators may raise anything.
             log.warning("event store: ignoring an unreadable snapshot", extra={"stream_id": key, "error": str(error)})
             streams[key] = (None, (await store.load(stream_type, [key]))[key])
     return streams

@@ -7,7 +7,6 @@ from typing import Any, ClassVar, get_origin, get_type_hints
 
 import msgspec
 
-from dockyard.errors import InvalidRequestError
 from dockyard.eventsourcing.events import EventCodec
 from dockyard.payload_types import field_values, is_model, walk_fields
 from dockyard.payloads import decode_nested, encode_nested, find_change
@@ -16,8 +15,6 @@ from dockyard.payloads import decode_nested, encode_nested, find_change
 BASE_ATTRIBUTES = frozenset(
     {"id", "version", "position", "_recorded", "_pending", "_on_record", "_is_read_only", "_is_damaged"}
 )
-# What `encode` and `decode` raise for a state that does not fit the annotations.
-SNAPSHOT_ERRORS = (TypeError, ValueError, msgspec.MsgspecError, InvalidRequestError)
 
 
 class SnapshotCodec:

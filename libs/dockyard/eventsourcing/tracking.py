@@ -22,7 +22,6 @@ from dockyard.eventsourcing.aggregate import (
 )
 from dockyard.eventsourcing.events import EncodedEvent
 from dockyard.eventsourcing.loading import load_aggregates
-from dockyard.eventsourcing.snapshots import SNAPSHOT_ERRORS
 from dockyard.eventsourcing.store import AppendRequest, NewEvent, PostgresEventStore, Snapshot
 from dockyard.telemetry.logs import get_logger
 
@@ -179,7 +178,7 @@ def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
         if aggregate.version // snapshots.every > previous_version // snapshots.every:
             try:
                 change.snapshot = Snapshot(aggregate.version, snapshots.encode(aggregate))
-            except SNAPSHOT_ERRORS as error:
+            except Exception as error:  # noqa: BLE001  # Validators may raise anything.
                 extra = {"stream_id": aggregate.id, "error": str(error)}
                 log.warning("event store: cannot take a snapshot; check the aggregate's annotations", extra=extra)
     tx.unit.defer(_write_changes, None)

@@ -24,6 +24,10 @@ class ItemAdded:
 class Totals:
     added: int = 0
 
+    def __post_init__(self) -> None:
+        if self.added > 1:
+            raise KeyError(self.added)
+
 
 class Basket(Aggregate, events=[Opened, ItemAdded]):
     items: list[str]
@@ -90,6 +94,17 @@ async def test_an_unreadable_snapshot_is_ignored(trips: TripService) -> None:
     await trips.request("t1", "Oslo", "Riga", "Rome")
     await trips.rows("""UPDATE dockyard.snapshots SET state = '{"stops": [{"former_field": "Oslo"}]}'""")
     assert [stop.city for stop in (await trips.trips.get("t1")).stops] == ["Oslo", "Riga", "Rome"]
+
+
+async def test_a_snapshot_whose_validator_fails_is_neither_read_nor_taken(trips: TripService) -> None:
+    class CachedBasket(Basket, events=[Opened, ItemAdded], snapshot_every=1):
+        pass
+
+    await store_and_load(trips, CachedBasket("b1"), Opened([]), ItemAdded("desk"))
+    assert await trips.rows("""UPDATE dockyard.snapshots SET state = '{"totals": {"added": 9}}' RETURNING 1""")
+    async with trips.service.transaction() as tx:
+        (basket := await tx.load(CachedBasket, "b1")).record(ItemAdded("lamp"))
+    assert basket.totals.added == 2
 
 
 async def test_a_new_event_version_makes_older_snapshots_obsolete(trips: TripService) -> None:
