@@ -211,6 +211,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         Use it if the command starts work that may stay unfinished for longer, so that a late retry does not start it
         again. The purge passes the stored results of a batch of expired keys, and the hook returns one bool for each:
         true keeps the key, and later purges ask again. The keys of rejected requests are purged without asking.
+        A key is also kept if its result cannot be decoded, or makes the hook fail.
         """
         check_handler(hook, "tx", "results")
 

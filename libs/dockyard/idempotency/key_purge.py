@@ -9,7 +9,9 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps, PurgeTask
+from dockyard.errors import InDoubtError, UnavailableError
 from dockyard.idempotency.results import StoredResult
+from dockyard.telemetry.logs import get_logger
 
 EPOCH = datetime.fromtimestamp(0, UTC)
 
@@ -89,6 +91,8 @@ DELETE_OLD_ACTION_KEYS = text(
     """
 ).bindparams(*text_arrays("actions"))
 
+log = get_logger(__name__)
+
 
 def start_key_purge(context: FrameworkContext) -> PurgeTask:
     """Add the task that deletes clients' idempotency keys after the retention period. Call it with `context.get`."""
@@ -118,6 +122,7 @@ class KeyPurge:
 
     def __init__(self, context: FrameworkContext) -> None:
         self.hooks: dict[str, KeepKeys] = {}
+        self._logged_commands: set[str] = set()
         self._context = context
         self._seconds = context.settings.idempotency_key_retention_days * SECONDS_PER_DAY
         self._scanned_until = EPOCH
@@ -127,6 +132,7 @@ class KeyPurge:
         values = {"seconds": self._seconds, "limit": BATCH_SIZE_MAX, "checked_commands": list(self.hooks)}
         after: datetime | None = self._scanned_until
         has_kept_keys = False
+        self._logged_commands.clear()
         while after is not None:
             if not has_kept_keys:
                 self._scanned_until = after
@@ -143,15 +149,31 @@ class KeyPurge:
     async def _check_and_delete(self, command: str, after: datetime, until: datetime) -> tuple[int, int]:
         """Delete a command's keys from a period, unless its hook keeps them. Return the numbers deleted and kept."""
         values = {"command": command, "until": until}
-        async with open_unit(self._context) as unit:
-            rows = await unit.connection.execute(SELECT_COMMAND_KEYS, {**values, "after": after})
-            payloads = {key: StoredResult.decode(result).payload for key, result in rows}
-            results = {key: payload for key, payload in payloads.items() if payload is not None}
-            verdicts = await self.hooks[command](unit, list(results.values())) if results else []
-            kept = {key for key, keep in zip(results, verdicts, strict=True) if keep}
-            expired = list(payloads.keys() - kept)
-            deleted = await unit.connection.execute(DELETE_COMMAND_KEYS, {**values, "transaction_ids": expired})
-        return len(list(deleted)), len(kept)
+        async with self._context.database.read() as connection:
+            rows = await connection.execute(SELECT_COMMAND_KEYS, {**values, "after": after})
+        payloads = {key: StoredResult.decode(result).payload for key, result in rows}
+        results = [(key, payload) for key, payload in payloads.items() if payload is not None]
+        kept = await self._find_kept(command, results) if results else set()
+        expired = {**values, "transaction_ids": list(payloads.keys() - kept)}
+        return len(await self._context.database.execute_write(DELETE_COMMAND_KEYS, expired)), len(kept)
+
+    async def _find_kept(self, command: str, results: Sequence[tuple[str, bytes]]) -> set[str]:
+        """Return the keys that a hook keeps, and those whose result cannot be decoded or makes the hook fail."""
+        try:
+            async with open_unit(self._context) as unit:
+                verdicts = await self.hooks[command](unit, [payload for _, payload in results])
+        except (UnavailableError, InDoubtError):
+            raise
+        except Exception:  # A hook may raise anything.
+            if len(results) == 1:
+                if command not in self._logged_commands:
+                    log.exception("key purge keeps the keys for which `keep_keys` fails", extra={"command": command})
+                self._logged_commands.add(command)
+                return {key for key, _ in results}
+        else:
+            return {key for (key, _), keep in zip(results, verdicts, strict=True) if keep}
+        half = len(results) // 2
+        return await self._find_kept(command, results[:half]) | await self._find_kept(command, results[half:])
 
 
 class ActionKeyPurge:

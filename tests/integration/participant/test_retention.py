@@ -334,6 +334,26 @@ async def test_key_of_a_command_is_purged_although_an_action_has_the_same_key(ho
     assert await hotels.rows("SELECT step FROM dockyard.barrier") == [("reserve",)]
 
 
+async def test_a_key_that_cannot_be_checked_is_kept_and_the_others_are_purged(hotels: RunningService) -> None:
+    service: Service[Any] = Service("hotels")
+
+    @service.command()
+    async def echo(tx: Transaction, request: Rooms) -> Rooms:
+        return request
+
+    @echo.keep_keys
+    async def keep(tx: Transaction, results: Sequence[Rooms]) -> list[bool]:
+        return [{1: False}[result.count] for result in results]
+
+    async with run_service(service, hotels.url) as running:
+        for key, count in {"unreadable": 1, "failing": 2, "ordinary": 1}.items():
+            await echo(Rooms(count=count), key=key)
+        await running.rows("""UPDATE dockyard.barrier SET result = '{"payload": ""}' WHERE transaction_id ~ 'unread'""")
+        await age(running)
+        await running.context.get(start_key_purge).run_once()
+    assert await stored_ids(hotels) == {"key:unreadable", "key:failing"}
+
+
 async def test_records_of_an_unfinished_external_call_are_kept(hotels: RunningService) -> None:
     await reserve(Rooms(), key="do")
     await reserve.undo("key:undo")
