@@ -1,14 +1,14 @@
 """The worker that claims and runs the due jobs of all kinds, on every replica.
 
 A claim moves a job's due time to the end of a lease, and counts the attempt as open. So a crash needs no clean-up, and
-is not forgotten: a job with two interrupted attempts is a suspect, of which a replica runs one at a time, and after
-five it is parked. Later claims renew the leases of the jobs that are still running.
+is not forgotten: a job with two interrupted attempts is a suspect (see `dockyard.jobs.suspects`).
+Later claims renew the leases of the jobs that are still running.
 """
 
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -34,7 +34,6 @@ from dockyard.errors import (
 )
 from dockyard.jobs import table
 from dockyard.jobs.retry_rule import (
-    INTERRUPTIONS_MAX,
     SUSPECT_INTERRUPTIONS,
     UNCOUNTED_SECONDS,
     AttemptFailure,
@@ -45,7 +44,7 @@ from dockyard.jobs.retry_rule import (
     RetryPolicy,
     decide_retry,
 )
-from dockyard.jobs.suspects import Suspects
+from dockyard.jobs.suspects import FIRST_LEVEL_SQL, SHARE_SQL, Suspects, share_of
 from dockyard.jobs.table import IDENTITY_PARAMETERS, IS_CURRENT_SQL, RUNNING_LOCK_SQL, Job, JobSupersededError
 from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.process.background_tasks import retry_forever
@@ -65,35 +64,45 @@ OUTAGE_PAUSE_SECONDS = 1.0
 # dependency that is back from an outage may refuse much of the backlog at first.
 RECENT_SUCCESS_SECONDS, RECOVERY_SECONDS = 30.0, 3600.0
 
-# If a job's transaction has outlasted its lease and still runs, this only renews the lease.
+_IS_SUSPECT = f"open_attempts >= {SUSPECT_INTERRUPTIONS}"
 _IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
+# Suspects take their kind's slots first, while their shares fit in `room`.
+# If a job's transaction has outlasted its lease and still runs, this only renews the lease.
 CLAIM = text(
     f"""
     WITH wanted AS (
         SELECT * FROM unnest(:kinds, :slots, :leases) AS wanted (kind, slots, lease_seconds)
-    ), ordinary AS MATERIALIZED (
-        SELECT id FROM wanted, LATERAL (
-            SELECT id FROM dockyard.jobs
-             WHERE kind = wanted.kind AND {_IS_DUE} AND open_attempts < {SUSPECT_INTERRUPTIONS}
-             ORDER BY due_at, id LIMIT slots FOR UPDATE SKIP LOCKED) AS due
+    ), first_level AS (
+        SELECT {FIRST_LEVEL_SQL} FROM dockyard.jobs WHERE {_IS_SUSPECT}
+    ), due_suspect AS MATERIALIZED (
+        SELECT id, kind, due_at, greatest(open_attempts, (TABLE first_level)) AS level,
+               row_number() OVER (PARTITION BY kind ORDER BY due_at, id) AS place
+          FROM (SELECT * FROM dockyard.jobs WHERE kind = ANY(:kinds) AND {_IS_DUE} AND {_IS_SUSPECT}
+                   FOR UPDATE SKIP LOCKED) AS due
     ), suspect AS MATERIALIZED (
-        SELECT id FROM dockyard.jobs WHERE kind = ANY(:kinds) AND {_IS_DUE} AND open_attempts >= {SUSPECT_INTERRUPTIONS}
-         ORDER BY due_at LIMIT :suspects FOR UPDATE SKIP LOCKED
+        SELECT * FROM (SELECT id, kind, level, sum({SHARE_SQL}) OVER (ORDER BY due_at, id) AS shares
+                         FROM due_suspect JOIN wanted USING (kind) WHERE place <= slots) AS queued
+         WHERE shares <= :room
+    ), ordinary AS MATERIALIZED (
+        SELECT id, open_attempts AS level FROM wanted, LATERAL (
+            SELECT id, open_attempts FROM dockyard.jobs WHERE kind = wanted.kind AND {_IS_DUE} AND NOT {_IS_SUSPECT}
+             ORDER BY due_at, id LIMIT slots - (SELECT count(*) FROM suspect WHERE kind = wanted.kind)
+               FOR UPDATE SKIP LOCKED) AS due
     ), running AS MATERIALIZED (
         SELECT id FROM dockyard.jobs WHERE {IS_CURRENT_SQL} AND due_at < now() + interval '{RENEWAL_SECONDS} s'
            FOR UPDATE SKIP LOCKED
     ), picked AS MATERIALIZED (
-        SELECT id, pg_try_advisory_xact_lock({RUNNING_LOCK_SQL}) AS is_free
-          FROM (TABLE ordinary UNION ALL TABLE suspect) AS due
-        UNION ALL SELECT id, false FROM running
+        SELECT id, level, pg_try_advisory_xact_lock({RUNNING_LOCK_SQL}) AS is_free
+          FROM (TABLE ordinary UNION ALL SELECT id, level FROM suspect) AS due
+        UNION ALL SELECT id, NULL, false FROM running
     )
     UPDATE dockyard.jobs
        SET due_at = now() + make_interval(secs => lease_seconds), attempt = attempt + is_free::int,
-           open_attempts = open_attempts + is_free::int
+           open_attempts = CASE WHEN is_free THEN level + 1 ELSE open_attempts END
       FROM picked, wanted
      WHERE jobs.id = ANY(ARRAY(SELECT id FROM picked)) AND (jobs.id, jobs.kind) = (picked.id, wanted.kind)
     RETURNING is_free, attributes::text, jobs.id, attempt, jobs.kind, key, data, traceparent,
-              open_attempts - 1, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0)
+              level, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0)
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("kinds"),
@@ -217,7 +226,7 @@ class JobQueue:
         self._failed: list[_FailedJob] = []
         self._wakeup = asyncio.Event()
         self._upkeep_at = -math.inf
-        self._suspects_turn = context.get(Suspects).turn
+        self._suspects = context.get(Suspects)
         context.add_task(self.run)
         context.on_drain(self._drain)
         context.time_hooks.append(self.wake)
@@ -271,14 +280,14 @@ class JobQueue:
     async def _claim(self, names: Collection[str], excluded: Sequence[int] = ()) -> list[Job]:
         states, claimed_at = [self._kinds[name] for name in names], self._clock.monotonic()
         unstored = [*(failed.job for failed in self._failed), *(job for state in states for job in state.done)]
-        has_suspect = any(job.interruptions >= SUSPECT_INTERRUPTIONS for job in self._running.values())
+        claimed_shares = sum(share_of(job.level) for job in self._running.values())
         values = {
             **table.identify(list(self._running.values())),
             "kinds": list(names),
             "slots": [max(state.kind.concurrency_max - state.busy_slots, 0) for state in states],
             "leases": [state.kind.lease_seconds + self._context.settings.breakpoint_seconds for state in states],
             "excluded": [*self._running, *(job.id for job in unstored), *excluded],
-            "suspects": int(not has_suspect and not self._suspects_turn.locked()),
+            "room": min(self._suspects.room, 1.0 - claimed_shares),  # A claimed job may not have begun yet.
         }
         async with self._context.database.read() as connection:
             rows = await connection.execute(CLAIM, values)
@@ -304,17 +313,12 @@ class JobQueue:
         state, cause = self._kinds[job.kind], None
         try:
             with suppress(JobSupersededError):
-                self._note_success(state, job, await self._run(state.kind, job))
+                async with self._suspects.turn("the job", job.level):
+                    self._note_success(state, job, await state.kind.run(job))
         except Exception as error:  # noqa: BLE001  # Any error of a handler is stored with its job.
             cause = self._note_failure(state, job, error)
         del self._running[job.id]  # If the task is cancelled, `_drain` needs the entry.
         return cause
-
-    async def _run(self, kind: JobKind, job: Job) -> float | None:
-        if job.interruptions >= INTERRUPTIONS_MAX:
-            raise InterruptedTooOftenError("the job")
-        async with self._suspects_turn if job.interruptions >= SUSPECT_INTERRUPTIONS else nullcontext():
-            return await kind.run(job)
 
     def _note_success(self, state: _KindState, job: Job, again_seconds: float | None) -> None:
         if again_seconds is not None:

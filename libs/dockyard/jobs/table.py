@@ -119,7 +119,7 @@ class Job:
     """A job that this replica has claimed.
 
     Attributes:
-        interruptions: How many attempts directly before this one began and never ended.
+        level: The level of suspicion, which rises with each attempt in a row that began and never ended.
         failures: The failed attempts that have counted.
         failing_seconds: The time since the first failed attempt.
         claimed_at: A monotonic time before the claim, from which its lease can be measured.
@@ -131,7 +131,7 @@ class Job:
     key: str
     data: bytes = field(repr=False)
     traceparent: str
-    interruptions: int
+    level: int
     failures: int
     failing_seconds: float
     attributes: Mapping[str, Any] = field(kw_only=True)

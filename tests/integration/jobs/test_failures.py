@@ -3,8 +3,8 @@
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
@@ -28,7 +28,7 @@ from dockyard import (
 from dockyard.errors import UnknownContractError
 from dockyard.jobs import queue
 from dockyard.jobs.queue import FAILURES_MAX, JobQueue
-from dockyard.jobs.retry_rule import INTERRUPTIONS_MAX
+from dockyard.jobs.suspects import PARKED_LEVEL, Suspects
 from dockyard.jobs.table import append_jobs, promote_successors
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.retry_queue import to_job
@@ -239,7 +239,7 @@ async def test_a_job_that_keeps_killing_its_process_is_parked_and_its_neighbour_
 ) -> None:
     await worker.add("a", "b")
     claimed = []
-    while not await worker.running.rows("SELECT FROM dockyard.jobs WHERE open_attempts >= $1", INTERRUPTIONS_MAX):
+    while not await worker.running.rows("SELECT FROM dockyard.jobs WHERE open_attempts >= $1", PARKED_LEVEL):
         await pass_time(worker.url, timedelta(hours=1))
         process = JobQueue(worker.running.context)
         process._kinds = worker.running.context.get(JobQueue)._kinds
@@ -250,6 +250,31 @@ async def test_a_job_that_keeps_killing_its_process_is_parked_and_its_neighbour_
     assert [len(jobs) for jobs in claimed] == [2, 2, 1, 1, 1, 1]
     assert (await worker.attempt(), worker.begun) == ([(1, True)], ["b"])
     assert [vars(record)["key"][0] for record in caplog.records if "dead letter" in record.message] == ["a"]
+
+
+@pytest.mark.parametrize("stopped", ["timer"], indirect=True)
+@pytest.mark.parametrize(("slots", "sizes"), [(20, [20, 20, 16, 4, 1]), (6, [6, 6, 4, 1, 1])])
+async def test_crashes_narrow_the_suspect_jobs_in_steps(worker: Worker, slots: int, sizes: list[int]) -> None:
+    await worker.add(*map(str, range(20)))
+    kind = worker.running.context.get(JobQueue)._kinds[KINDS["timer"]].kind
+    for size in sizes:
+        await worker.running.rows("UPDATE dockyard.jobs SET due_at = now()")
+        process = JobQueue(worker.running.context)
+        process.declare(replace(kind, concurrency_max=slots))
+        levels = [job.level for job in await process._claim([kind.name])]
+        assert levels.count(max(levels)) == size
+        assert len(levels) <= slots
+
+
+@pytest.mark.parametrize("stopped", ["timer"], indirect=True)
+async def test_crashes_narrow_other_suspects_in_steps(worker: Worker) -> None:
+    async with AsyncExitStack() as interrupted, asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        for size, room in [(100, 1), (64, 0), (16, 0), (4, 0), (1, 0), (1, 0), (1, 0)]:
+            process = Suspects(worker.running.context)
+            await asyncio.gather(*(interrupted.enter_async_context(process.guard(str(work))) for work in range(size)))
+            assert process.room == room
+    parked = await worker.running.rows("SELECT work FROM dockyard.interruptions WHERE count = $1", PARKED_LEVEL)
+    assert parked == [("0",)]
 
 
 async def test_a_shutdown_does_not_count(stopped: Worker) -> None:

@@ -12,6 +12,7 @@ from dockyard import ExecutionMode, InDoubtError, RejectedError, UnavailableErro
 from dockyard.admin.audit_trail import read_trail
 from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS, SELECT_DEAD_LETTERS
 from dockyard.idempotency.barrier import Operation
+from dockyard.jobs.suspects import PARKED_LEVEL
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.event_delivery import deliver
@@ -300,7 +301,7 @@ async def test_the_failure_of_a_running_job_does_not_unpark_its_call(visas: Repl
 async def test_the_coordinator_is_told_about_a_call_that_only_crashes_have_parked(visas: Replica) -> None:
     await visas.lose_response()
     await visas.running.rows("UPDATE dockyard.external_calls SET failed_at = NULL")
-    await visas.running.rows("UPDATE dockyard.jobs SET open_attempts = 5")
+    await visas.running.rows("UPDATE dockyard.jobs SET open_attempts = $1", PARKED_LEVEL)
     await visas.apply.recover()
     (await repair(visas.running, "no-effect")).raise_for_status()
     assert await visas.running.rows("SELECT kind FROM dockyard.jobs") == [("wake:coordinator",)]

@@ -28,8 +28,8 @@ MUTANTS = (
     ),
     Mutant(
         "a job that kills its process is retried for ever",
-        "libs/dockyard/jobs/queue.py",
-        "if job.interruptions >= INTERRUPTIONS_MAX:",
+        "libs/dockyard/jobs/suspects.py",
+        "if level >= PARKED_LEVEL:",
         "if False:",
         (f"{TESTS}::test_a_job_that_keeps_killing_its_process_is_parked_and_its_neighbour_is_not",),
     ),
@@ -43,8 +43,8 @@ MUTANTS = (
     Mutant(
         "suspects run beside each other",
         "libs/dockyard/jobs/suspects.py",
-        "await stack.enter_async_context(self.turn)",
-        "pass",
+        "while self.room < share:",
+        "while False:",
         ("tests/integration/jobs/test_crashes.py::test_work_that_kills_its_process_is_parked[saga-parked]",),
     ),
 )
