@@ -28,7 +28,7 @@ TIMEOUT_SECONDS = 1800
 
 
 class Stranger:
-    """An unprivileged user who has only the newest Python, and a fresh clone in a path with a space."""
+    """An unprivileged user with only the newest Python, and a fresh clone in a path with a space."""
 
     def __init__(self, home: Path) -> None:
         self._clone = home / "my projects" / "dockyard"

@@ -1,4 +1,4 @@
-"""What the two services of the plain system share.
+"""The contracts and functions that the two services of the plain system share.
 
 Every handler and hook appends a row to the table `effects`, and none protects itself against a repeat.
 """

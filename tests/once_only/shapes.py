@@ -105,7 +105,7 @@ def _generate_shape(choices: random.Random) -> Shape:
     before = ["store", *generate_groups(choices.randint(0, 3), kinds)]
     choices.shuffle(before)
     pivot = choices.choice(["", "local-0", "local-0", *(["store-0", "outside-0"] if mode == "saga" else [])])
-    later_kinds = [kind for kind in kinds if kind not in {Kind.WAIT, Kind.UNCOMPENSATED}]
+    later_kinds: list[Kind] = [kind for kind in kinds if kind not in {Kind.WAIT, Kind.UNCOMPENSATED}]
     after = generate_groups(choices.randint(0, 2), later_kinds) if pivot else []
     return Shape(mode, " ".join(before), pivot, " ".join(after))
 

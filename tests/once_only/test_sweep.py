@@ -4,6 +4,7 @@ import asyncio
 import os
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 import pytest
 
@@ -58,7 +59,8 @@ class Trial:
             self._system.on_failpoint = self._on_failpoint
             try:
                 work = group.create_task(self._work())
-                await asyncio.wait([work, self._reached], return_when=asyncio.FIRST_COMPLETED)
+                ends: list[asyncio.Future[Any]] = [work, self._reached]
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
                 self._system.on_failpoint = None
                 if self._reached.done():
                     await self._inject(self._reached.result(), work, group)
