@@ -71,6 +71,7 @@ async def run_round(system: PlainSystem, choices: random.Random) -> None:
     print(dict(zip(victims, faults, strict=False)), dict(Counter(receipt.state for receipt in receipts)))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(SEED, SEED + max(1, round(SECONDS / SECONDS_PER_SEED))))
 async def test_a_random_history_leaves_each_effect_once(start_platform: PlatformFactory, seed: int) -> None:
     choices, clock = random.Random(seed), SystemClock()  # noqa: S311
