@@ -1,5 +1,8 @@
 """Tests of what placing and deciding an order sets off: naive calls, messages and metrics."""
 
+from collections import Counter
+from collections.abc import Callable
+from datetime import datetime
 from typing import Any
 
 import pytest
@@ -8,8 +11,9 @@ from prometheus_client import REGISTRY
 from dockyard import DockyardError, RejectedError, UnavailableError
 from dockyard.db import find_schema_differences
 from order import naive
-from order.domain import NAIVE, TCC
+from order.domain import NAIVE, TCC, Order
 from order.models import Base
+from order.publishing import ORDER_DURATION_SECONDS
 from order.saga import sagas
 from shop.topics import ORDERS
 from tests.event_delivery import read_outbox
@@ -55,6 +59,42 @@ async def test_an_order_is_published_without_personal_data_and_counted(orders: O
     assert (key, placed.total.minor_units, placed.card, placed.HasField("ship_to")) == (order_id, 9800, "", False)
     assert (confirmed.DESCRIPTOR.name, confirmed.order_id) == ("OrderConfirmed", order_id)
     assert read_metrics() == [count + 1 for count in before]
+
+
+CHANGES: dict[str, Callable[[Order, datetime], object]] = {
+    "ask": lambda order, now: order.request_payment_confirmation("https://bank.example", now, now),
+    "confirm": Order.confirm,
+    "abort": lambda order, now: order.abort_checkout("aborted", "", now),
+    "request-cancel": lambda order, now: order.request_cancel("rain", now),
+    "cancel": Order.cancel,
+    "close": lambda order, now: order.close_unconfirmed("card-declined", "", now),
+}
+
+
+def count_durations() -> Counter[str]:
+    samples = [sample for family in ORDER_DURATION_SECONDS.collect() for sample in family.samples]
+    counts = [sample for sample in samples if sample.name.endswith("_count") and sample.labels["coordination"] == TCC]
+    return Counter({sample.labels["outcome"]: int(sample.value) for sample in counts})
+
+
+async def test_the_duration_of_every_order_is_measured_exactly_once(orders: OrderHarness) -> None:
+    outcomes = {
+        "confirm request-cancel cancel": "confirmed",
+        "abort close": "rejected",
+        "request-cancel request-cancel ask close": "cancel_requested",
+        "ask": "confirmation_requested",
+        "ask ask confirm": "confirmation_requested",
+        "ask close": "confirmation_requested",
+        "ask request-cancel close": "confirmation_requested",
+    }
+    for history, outcome in outcomes.items():
+        before = count_durations()
+        order_id = await orders.place(TCC)
+        async with orders.service.transaction() as tx:
+            order = await tx.load(Order, order_id)
+            for change in history.split():
+                CHANGES[change](order, tx.now)
+        assert count_durations() - before == {outcome: 1}, history
 
 
 async def test_the_models_match_the_migrations(orders: OrderHarness) -> None:
