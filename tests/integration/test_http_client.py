@@ -19,6 +19,7 @@ import pytest
 import pytest_asyncio
 import trustme
 from aiohttp import web
+from prometheus_client import REGISTRY
 
 from dockyard import Service
 from dockyard.clock import SystemClock
@@ -118,6 +119,20 @@ async def server() -> AsyncIterator[ScriptedHttpServer]:
     server.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
     yield server
     await runner.cleanup()
+
+
+async def test_each_attempt_is_measured_and_a_rejection_is_not_a_failure(server: ScriptedHttpServer) -> None:
+    def count(outcome: str) -> float:
+        labels = {"peer": "server", "outcome": outcome}
+        value = REGISTRY.get_sample_value("dockyard_http_client_duration_seconds_count", labels)
+        assert value is not None
+        return value
+
+    server.script = [status(500), garble, status(402)]
+    async with server.client() as client:
+        ok, failed = count("ok"), count("failed")
+        await client.get("/")
+    assert (count("ok"), count("failed")) == (ok + 1, failed + 2)
 
 
 async def test_raise_for_status_gives_retries_and_opens_the_breaker(server: ScriptedHttpServer) -> None:

@@ -41,6 +41,7 @@ class LagTracker:
 
     def __init__(self, now: float) -> None:
         self._caught_up_at = now
+        self._is_caught_up = False
         # The last position at an earlier time. Once the projection reaches it, it is up to date as of that time.
         self._target_position, self._target_seen_at = START_POSITION, now
         self._watermark = START_POSITION
@@ -51,7 +52,8 @@ class LagTracker:
         if page.reached >= self._target_position:
             self._caught_up_at = self._target_seen_at
             self._target_position, self._target_seen_at = page.newest, started_at
-        if page.reached >= page.newest:
+        self._is_caught_up = page.reached >= page.newest
+        if self._is_caught_up:
             self._caught_up_at = started_at
         if page.settled >= page.newest:
             self._blocked_since = None
@@ -61,7 +63,8 @@ class LagTracker:
 
     def lag_seconds(self, now: float) -> float:
         """Return how many seconds the read model is behind: the age of the latest moment that it fully reflects."""
-        return now - self._caught_up_at
+        age_seconds = now - self._caught_up_at
+        return lag_registry.estimate_lag(0.0, age_seconds) if self._is_caught_up else age_seconds
 
     def blocked_seconds(self, now: float) -> float:
         """Return the seconds for which one uncommitted event-writing transaction has stalled the read model, or 0."""

@@ -119,6 +119,11 @@ class RedisStreamsBroker:
         """Close the Redis client and its connections."""
         await self._redis.aclose()
 
+    async def ping(self) -> None:
+        """Check that Redis responds."""
+        async with self._translate_errors():
+            await self._redis.ping()
+
     async def check(self, service: str, groups_by_stream: Mapping[str, Sequence[str]]) -> None:
         """Check the Redis server at startup, logging only a warning if it is unavailable.
 

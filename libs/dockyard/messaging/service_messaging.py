@@ -1,6 +1,7 @@
 """A service's declared topics and subscriptions, from which its relay and consumers are started."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.jobs.queue import JobQueue
@@ -10,6 +11,7 @@ from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
 from dockyard.messaging.topics import Topic, published_streams, subscribed_streams
+from dockyard.process.dependency_check import check_dependency
 from dockyard.telemetry.logs import get_logger
 
 log = get_logger(__name__)
@@ -122,4 +124,5 @@ async def _open_broker(
     broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace)
     context.lifecycle.exit_stack.push_async_callback(broker.close)
     await broker.check(context.name, groups_by_stream)
+    context.add_task(partial(check_dependency, "redis", broker.ping, context.clock))
     return broker

@@ -1,6 +1,6 @@
 """A per-process registry of the lag of asynchronous components, such as outboxes and projections.
 
-All lags are exported through one gauge. A reported lag keeps growing until the next report, so a component that hangs
+All lags are exported through one gauge. A reported lag grows once the next report is overdue, so a component that hangs
 is as visible as one that fails. See docs/observability.md.
 """
 
@@ -9,7 +9,9 @@ from collections.abc import Callable, Mapping
 from dockyard.clock import Clock
 from dockyard.telemetry import metrics
 
-# Components report every few seconds, so a component with this much lag is considered stalled.
+# Components report at least every five seconds. A report that is older than this is overdue.
+REPORT_AGE_SECONDS_MAX = 10.0
+# A component with this much lag is considered stalled.
 STALL_THRESHOLD_SECONDS = 30.0
 
 LagFunction = Callable[[], float]
@@ -21,11 +23,16 @@ _reported_lags: dict[str, float] = {}
 def report_lag(component: str, seconds: float, clock: Clock) -> None:
     """Record how many seconds a background component, such as the outbox, is behind; 0 means caught up.
 
-    Call this on every poll: the exported value keeps growing until the next report.
+    Call this on every poll: the exported value grows once the next report is overdue.
     """
     _reported_lags[component] = seconds
     reported_at = clock.monotonic()
-    register(component, lambda: seconds + clock.monotonic() - reported_at)
+    register(component, lambda: estimate_lag(seconds, clock.monotonic() - reported_at))
+
+
+def estimate_lag(reported_seconds: float, report_age_seconds: float) -> float:
+    """Return the reported lag, plus the report's age if the next one is overdue. A pause between polls is not lag."""
+    return reported_seconds + (report_age_seconds if report_age_seconds > REPORT_AGE_SECONDS_MAX else 0.0)
 
 
 def register(component: str, get_lag: LagFunction) -> None:

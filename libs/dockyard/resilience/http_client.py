@@ -10,6 +10,7 @@ Example:
 
 import asyncio
 import ssl
+from collections.abc import Awaitable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from http.cookiejar import CookieJar
@@ -27,6 +28,7 @@ from dockyard.network.urls import proxy_for
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.failure_classification import EARLIER_ATTEMPT_IN_DOUBT, response_failure
 from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
+from dockyard.telemetry import metrics
 
 BREAKER_KEY = "dockyard.breaker_key"
 """The name of a request extension. Failing requests with the same value count once towards opening the breaker."""
@@ -136,6 +138,8 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
         self._policy = policy
         self._attempts_max = attempts_max
         self._call = call
+        self._ok_durations = metrics.HTTP_CLIENT_DURATION_SECONDS.labels(policy.peer, "ok")
+        self._failed_durations = metrics.HTTP_CLIENT_DURATION_SECONDS.labels(policy.peer, "failed")
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         _prepare(request)
@@ -170,7 +174,7 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
 
         try:
             response = await self._policy.call(
-                attempt,
+                lambda: self._measure(attempt()),
                 idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
                 attempts_max=self._attempts_max if isinstance(request.stream, httpx.ByteStream) else 1,
                 timeout_seconds=call.seconds_left,
@@ -181,6 +185,18 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
             if response is None:
                 raise
         response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = was_in_doubt
+        return response
+
+    async def _measure(self, attempt: Awaitable[httpx.Response]) -> httpx.Response:
+        """Record an attempt's duration. A rejection, such as a declined card, is `ok`, because the peer works."""
+        loop = asyncio.get_running_loop()
+        started_at = loop.time()
+        try:
+            response = await attempt
+        except BaseException:  # The call's deadline arrives here as a cancellation.
+            self._failed_durations.observe(loop.time() - started_at)
+            raise
+        self._ok_durations.observe(loop.time() - started_at)
         return response
 
 

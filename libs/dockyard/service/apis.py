@@ -19,6 +19,7 @@ from dockyard.grpc.standard_services import HEALTH_WATCH, REFLECTION_METHODS
 from dockyard.http.app import create_admin_app, create_app, init_request_metrics, prepare_apps
 from dockyard.http.json_bodies import JsonLimits, StrictJsonRoute
 from dockyard.network.sockets import GrpcServerConnectionOptions, choose_connection_age
+from dockyard.process.dependency_check import check_dependency
 from dockyard.request.caller import Caller
 from dockyard.request.memory_budget import MIB
 from dockyard.resilience.admission_http import count_by_default
@@ -102,6 +103,7 @@ class ServiceApis:
         self.app.include_router(APIRouter(lifespan=_check_routes_again))
         init_request_metrics(self.app)
         init_request_metrics(self.admin_app)
+        context.add_task(partial(check_dependency, "database", context.database.ping, context.clock))
         grpc_apis = context.get(self.create_grpc_apis)
         return ServiceComponents(
             app=self.app,

@@ -17,13 +17,20 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 # Few buckets: each adds a line per label set, and rendering a scrape blocks the event loop.
 _BATCH_SIZE_BUCKETS = (1, 4, 16, 64, 256)
-_DURATION_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0)
+# A quantile can be wrong by the width of its bucket, so each bound is at most 2.5 times the one before.
+_DURATION_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 60.0)
 
 HTTP_REQUESTS = Counter(names.METRIC_HTTP_REQUESTS, "HTTP requests handled", ("method", "route", "status"))
 HTTP_DURATION_SECONDS = Histogram(
     "dockyard_http_request_duration_seconds",
     "Duration of HTTP requests in seconds",
     ("method", "route"),
+    buckets=_DURATION_BUCKETS,
+)
+HTTP_CLIENT_DURATION_SECONDS = Histogram(
+    "dockyard_http_client_duration_seconds",
+    "Duration of each attempt of an outgoing HTTP request in seconds",
+    ("peer", "outcome"),
     buckets=_DURATION_BUCKETS,
 )
 GRPC_CALLS = Counter(names.METRIC_GRPC_CALLS, "gRPC calls handled", ("method", "code"))
@@ -57,10 +64,11 @@ BREAKER_OPEN = Gauge(names.METRIC_BREAKER_OPEN, "1 while the circuit breaker is 
 BREAKER_TRANSITIONS = Counter(
     names.METRIC_BREAKER_TRANSITIONS, "Changes of the circuit breaker's state, by new state", ("peer", "state")
 )
-# Set through `dockyard.process.lag_registry`, so that a lag keeps growing between reports.
-LAG_SECONDS = Gauge(
-    names.METRIC_LAG_SECONDS, "Seconds since the component was last known to be up to date", ("component",)
+DEPENDENCY_CHECK_AGE_SECONDS = Gauge(
+    "dockyard_dependency_check_age_seconds", "Seconds since the database or Redis last passed a check", ("dependency",)
 )
+# Set through `dockyard.process.lag_registry`, so that a lag grows if its reports stop.
+LAG_SECONDS = Gauge(names.METRIC_LAG_SECONDS, "Seconds by which the component is behind", ("component",))
 BACKLOG_ITEMS = Gauge(
     names.METRIC_BACKLOG_ITEMS, "Unfinished items of the component, excluding parked ones", ("component",)
 )

@@ -310,4 +310,5 @@ async def test_quarantined_streams_are_reported_as_metrics(database: Database, s
 
     assert metric_value(names.METRIC_PARKED_ITEMS, "quarantined streams of shown") == 1
     assert metric_value(names.METRIC_LAG_SECONDS, "quarantined streams of shown") > 0
-    assert 0 < metric_value(names.METRIC_LAG_SECONDS, "projection shown") < 30
+    lag_seconds = metrics.REGISTRY.get_sample_value(names.METRIC_LAG_SECONDS, {"component": "projection shown"})
+    assert lag_seconds is not None and lag_seconds < 30

@@ -14,6 +14,12 @@ def test_a_caught_up_projection_has_no_lag() -> None:
     assert (tracker.lag_seconds(10), tracker.blocked_seconds(10)) == (0, 0)
 
 
+def test_an_idle_projection_lags_only_if_it_stops_polling() -> None:
+    tracker = LagTracker(0)
+    tracker.record(10, page(5, 5, 5))
+    assert (tracker.lag_seconds(12), tracker.lag_seconds(50)) == (0, 40)
+
+
 def test_lag_stays_constant_for_a_projection_that_keeps_pace() -> None:
     tracker = LagTracker(0)
     for second in range(1, 100):

@@ -9,10 +9,12 @@ from fastapi import APIRouter
 
 from dockyard.batching.batcher import Batcher
 from dockyard.clock import StrayCancellationError, SystemClock
+from dockyard.db.backlog_monitor import POLL_INTERVAL_SECONDS
 from dockyard.errors import UnavailableError
 from dockyard.http.app import create_app
 from dockyard.process import lag_registry, progress
 from dockyard.process.background_tasks import retry_forever
+from dockyard.process.dependency_check import CHECK_INTERVAL_SECONDS, check_dependency
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import run_until_idle
@@ -113,3 +115,33 @@ def test_lag_grows_until_the_next_report() -> None:
     lag_registry.report_lag("test component", 0, clock)
     assert lag_gauge("test component") == 0
     assert "test component" not in lag_registry.stalled_components()
+
+
+def test_the_pause_between_two_polls_is_not_lag() -> None:
+    clock = ManualClock()
+    lag_registry.report_lag("test component", 0, clock)
+    clock.advance(POLL_INTERVAL_SECONDS + 1)
+    assert lag_gauge("test component") == 0
+
+
+async def test_a_dependency_check_ages_while_it_fails_or_hangs() -> None:
+    clock, script, ages = ManualClock(), ["pass", "fail", "fail", "pass", "hang"], []
+
+    async def ping() -> None:
+        match script.pop(0):
+            case "fail":
+                raise UnavailableError("down")
+            case "hang":
+                await asyncio.Event().wait()
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(check_dependency("test", ping, clock))
+        await run_until_idle()
+        for _ in range(6):
+            clock.advance(CHECK_INTERVAL_SECONDS)
+            await run_until_idle()
+            ages.append(
+                metrics.REGISTRY.get_sample_value("dockyard_dependency_check_age_seconds", {"dependency": "test"})
+            )
+        task.cancel()
+    assert ages == [intervals * CHECK_INTERVAL_SECONDS for intervals in (0, 1, 2, 0, 1, 2)]
