@@ -225,7 +225,7 @@ SLOW_STAGES = (
     Stage(
         "observability",
         "Traces, dashboards and alerts, with Jaeger and Prometheus",
-        f"{PYTEST} tests/deploy/observability/stack_checks.py",
+        f"{PYTEST} tests/deploy/observability/stack_checks.py tests/deploy/observability/metrics_checks.py",
         timeout_minutes=60,
     ),
     Stage(

@@ -4,8 +4,8 @@
 # docs/observability.md has a runbook for each alert. Severity `page` needs immediate action, and `ticket` can wait
 # until the next working day.
 groups:
-  # The SLO: over 30 days, 99% of the placed orders are confirmed or rejected within five seconds. The denominator is
-  # placed orders, so that an order that never finishes also counts as late.
+  # The SLO: over 30 days, 99% of the placed orders get a result within five seconds. The denominator is placed orders,
+  # so that an order that never finishes also counts as late. So does an order in flight, which is why the alerts wait.
   - name: order latency SLO
     rules:
       - record: dockyard:orders_late:ratio_rate5m
@@ -27,43 +27,82 @@ groups:
       # This burn rate uses up the 30-day error budget in two days (Google, "The Site Reliability Workbook", chapter 5).
       - alert: OrderLatencyFastBurn
         expr: dockyard:orders_late:ratio_rate1h > 14.4 * 0.01 and dockyard:orders_late:ratio_rate5m > 14.4 * 0.01
+        for: 2m
         labels: {severity: page}
         annotations: {summary: "{{ $value | humanizePercentage }} of the orders in the last hour missed the latency SLO"}
       # This burn rate uses up the error budget in five days.
       - alert: OrderLatencySlowBurn
         expr: dockyard:orders_late:ratio_rate6h > 6 * 0.01 and dockyard:orders_late:ratio_rate30m > 6 * 0.01
+        for: 2m
         labels: {severity: ticket}
         annotations: {summary: "{{ $value | humanizePercentage }} of the orders in the last six hours missed the latency SLO"}
 
-  - name: services
+  # Each of these pages once, however many replicas are affected, and silences the alerts for its symptoms.
+  - name: outages
     rules:
+      # A service without a pod has no series `up`, so each service that must run is listed here.
       - alert: ServiceDown
-        expr: up{job="dockyard"} == 0
+        expr: |
+          min by (service) (up{job="dockyard"}) == 0
+            or min by (service) (
+              absent(up{job="dockyard", service="order"})
+              or absent(up{job="dockyard", service="payment"})
+              or absent(up{job="dockyard", service="inventory"})
+              or absent(up{job="dockyard", service="shipping"})
+              or absent(up{job="dockyard", service="cart"}))
         for: 1m
         labels: {severity: page}
-        annotations: {summary: "{{ $labels.service }} is not responding at {{ $labels.instance }}"}
+        annotations: {summary: "{{ $labels.service }} has no replica, or one that does not respond"}
+      - alert: DatabaseUnavailable
+        expr: max by (service) (dockyard_dependency_check_age_seconds{dependency="database"}) > 30
+        for: 30s
+        labels: {severity: page}
+        annotations: {summary: "{{ $labels.service }} is not ready, because it cannot use its database"}
+      - alert: RedisUnavailable
+        expr: count(max by (service) (dockyard_dependency_check_age_seconds{dependency="redis"}) > 30)
+        for: 30s
+        labels: {severity: page}
+        annotations: {summary: "Redis does not respond to {{ $value }} of the services"}
+      - alert: WorkerStuck
+        expr: max by (service) (dockyard_worker_stuck_seconds) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations: {summary: "{{ $labels.service }} is not ready, because a worker is stuck"}
+      # The services that have paged. A fault that has not paged, such as an intermittent one, silences nothing.
+      - record: dockyard:service_outage
+        expr: max by (service) (ALERTS{alertname=~"ServiceDown|DatabaseUnavailable|WorkerStuck", alertstate="firing"})
+
+  - name: services
+    rules:
+      # The errors of an outage stay in the rate for five minutes, so the silence outlasts the outage.
       - alert: ErrorRateHigh
         expr: |
           sum by (service) (rate(dockyard_http_requests_total{status=~"5..", route=~"/v1/.*"}[5m]))
             / (sum by (service) (rate(dockyard_http_requests_total{route=~"/v1/.*"}[5m])) > 0) > 0.05
+            unless on (service) max_over_time(dockyard:service_outage[2m])
         for: 5m
         labels: {severity: page}
         annotations: {summary: "{{ $labels.service }} returns 5xx for {{ $value | humanizePercentage }} of its requests"}
       - alert: BackgroundTaskFailing
-        expr: max by (service, component) (dockyard_lag_seconds{component=~"task .*"}) > 30
+        expr: |
+          max by (service, component) (dockyard_lag_seconds{component=~"task .*"}) > 30
+            unless on (service) dockyard:service_outage
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: {{ $labels.component }} has been failing for {{ $value | humanizeDuration }}"}
-      - alert: WorkerStuck
-        expr: max by (service, worker) (dockyard_worker_stuck_seconds) > 0
-        for: 1m
-        labels: {severity: page}
-        annotations: {summary: "{{ $labels.service }}: the worker {{ $labels.worker }} is stuck"}
       - alert: CircuitBreakerOpen
         expr: max by (service, peer) (avg_over_time(dockyard_circuit_breaker_open[2m])) > 0.5
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: the circuit breaker for {{ $labels.peer }} is open"}
+      # With little traffic, too few calls fail to open a circuit breaker.
+      - alert: HttpPeerUnavailable
+        expr: |
+          sum by (service, peer) (rate(dockyard_http_client_duration_seconds_count{outcome="failed"}[2m])) > 0
+            unless sum by (service, peer) (rate(dockyard_http_client_duration_seconds_count{outcome="ok"}[2m])) > 0
+        for: 3m
+        labels: {severity: ticket}
+        annotations: {summary: "{{ $labels.service }}: all requests to {{ $labels.peer }} fail"}
       - alert: PeerCallsRefused
         expr: |
           sum by (service) (rate(dockyard_grpc_calls_total{
@@ -94,8 +133,19 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations: {summary: "{{ $labels.service }}: {{ $value }} sagas wait for a release that declares their steps"}
+      # The publisher reports the lag of `consumer SUBSCRIBER-TOPIC`, so an outage of either service explains it.
       - alert: ProcessingLagHigh
-        expr: max by (service, component) (dockyard_lag_seconds{component!~"task .*"}) > 60
+        expr: |
+          max by (service, component) (dockyard_lag_seconds{component!~"task .*"}) > 60
+            unless on (service) dockyard:service_outage
+            unless on (component) (
+              label_replace(
+                max by (component) (dockyard_lag_seconds{component=~"consumer .*"}),
+                "service", "$1", "component", "consumer ([^-]+)-.*")
+              and on (service) dockyard:service_outage)
+            unless on (component) (
+              dockyard_lag_seconds{component=~"outbox|consumer .*"}
+              and on () ALERTS{alertname="RedisUnavailable", alertstate="firing"})
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: {{ $labels.component }} lags by {{ $value | humanizeDuration }}"}

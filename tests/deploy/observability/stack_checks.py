@@ -1,16 +1,13 @@
-"""Tests of deploy/observability with a running platform, collector, Jaeger and Prometheus.
+"""Tests of the traces of a running platform, with the collector and Jaeger of deploy/observability.
 
 The first run builds Jaeger, which is slow, so the stage `observability` runs them and CI does not.
 """
 
-import json
 import secrets
 import shutil
-import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 import pytest
 from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
@@ -25,21 +22,17 @@ from dockyard.telemetry import names
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.events.v1 import events_pb2
-from shop.service_names import CHECKOUT_SERVICES, SERVICE_NAMES
+from shop.service_names import CHECKOUT_SERVICES
 from tests.conftest import PlatformFactory
 from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import (
-    CONFIG_DIR,
     JaegerClient,
     JaegerSpan,
-    PrometheusClient,
     build_jaeger,
-    run_prometheus,
     run_tracing_stack,
 )
 from tests.e2e.platform_client import PlatformClient
 
-HERE = Path(__file__).parent
 CALLER_SPAN_ID = "00f067aa0ba902b7"
 COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
 # 10% of the ordinary traces are sampled. The range is five standard deviations on each side.
@@ -66,15 +59,6 @@ def shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
     shop.open()
     yield shop
     shop.close()
-
-
-@pytest.fixture(scope="module")
-def prometheus(platform: LocalPlatform, tmp_path_factory: pytest.TempPathFactory) -> Iterator[PrometheusClient]:
-    if not shutil.which("prometheus"):
-        pytest.skip("Prometheus is not installed")
-    addresses = {name: url.removeprefix("http://") for name, url in platform.admin_urls.items()}
-    with run_prometheus(addresses, tmp_path_factory.mktemp("metrics")) as prometheus:
-        yield prometheus
 
 
 def place_order(shop: PlatformClient, coordination: str, card: str = "tok_ok", tracestate: str = "") -> str:
@@ -176,48 +160,3 @@ def test_tail_sampling_retains_all_anomalies_and_a_tenth_of_the_rest(traces: Jae
         assert eventually(partial(all_sampled, kind)), kind
     # The ordinary traces were sent first, so the collector has already decided on them.
     assert traces.count_traces("ordinary") in SAMPLED_RANGE
-
-
-def test_every_service_is_scraped(prometheus: PrometheusClient) -> None:
-    def target_health() -> dict[str, str]:
-        return {item["labels"]["service"]: item["health"] for item in prometheus.get("targets")["activeTargets"]}
-
-    assert eventually(lambda: target_health() == dict.fromkeys(SERVICE_NAMES, "up")), target_health()
-
-
-def test_every_dashboard_query_returns_data(shop: PlatformClient, prometheus: PrometheusClient) -> None:
-    for coordination in COORDINATION_MODES:
-        place_order(shop, coordination)
-    dashboards = [json.loads(path.read_text()) for path in sorted((CONFIG_DIR / "dashboards").glob("*.json"))]
-    panels = [(dashboard["title"], panel) for dashboard in dashboards for panel in dashboard["panels"]]
-    queries = {(title, panel["title"], target["expr"]) for title, panel in panels for target in panel["targets"]}
-    empty = set(queries)
-
-    def all_have_data() -> bool:
-        empty.difference_update(
-            {
-                item
-                for item in empty
-                if prometheus.get("query", query=item[2].replace("$__rate_interval", "5m"))["result"]
-            }
-        )
-        return not empty
-
-    assert len(queries) > 40 and eventually(all_have_data, 60), empty
-
-
-def test_service_down_alert_fires_and_resolves(platform: LocalPlatform, prometheus: PrometheusClient) -> None:
-    down = ("ServiceDown", "psp")
-    assert eventually(lambda: prometheus.get("alerts")["alerts"] is not None) and down not in prometheus.firing_alerts()
-    platform.stop("psp")
-    assert eventually(lambda: down in prometheus.firing_alerts())
-    platform.restart("psp")
-    assert eventually(lambda: down not in prometheus.firing_alerts())
-
-
-def test_alert_rules_pass_promtool() -> None:
-    if not shutil.which("promtool"):
-        pytest.skip("Prometheus is not installed")
-    for command in (("check", "config", CONFIG_DIR / "prometheus.yml"), ("test", "rules", HERE / "alerts_test.yml")):
-        result = subprocess.run(["promtool", *command], capture_output=True, text=True, check=False)
-        assert result.returncode == 0, result.stdout + result.stderr

@@ -6,11 +6,13 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import httpx
 
+from dockyard.clock import SystemClock
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
 from tests.deploy.external_tools import eventually, listening_probe, run_process
@@ -97,14 +99,27 @@ class PrometheusClient:
     def get(self, path: str, **parameters: str) -> Any:
         return self.api.get(f"/api/v1/{path}", params=parameters).raise_for_status().json()["data"]
 
-    def firing_alerts(self) -> set[tuple[str, str]]:
-        """Return the firing alerts as pairs of alert name and service."""
-        alerts = self.get("alerts")["alerts"]
-        return {
-            (item["labels"]["alertname"], item["labels"].get("service", ""))
-            for item in alerts
-            if item["state"] == "firing"
-        }
+    def query(self, expression: str) -> list[Any]:
+        return list(self.get("query", query=expression)["result"])
+
+    def firing_alerts(self) -> list[tuple[str, str]]:
+        """Return the firing alerts as sorted pairs of alert name and service."""
+        alerts = [item["labels"] for item in self.get("alerts")["alerts"] if item["state"] == "firing"]
+        return sorted((labels["alertname"], labels.get("service", "")) for labels in alerts)
+
+    def wait_for_scrapes(self) -> None:
+        """Wait until every target has had a scrape that began after this call."""
+        now = SystemClock().now().timestamp()
+        assert eventually(lambda: bool(self.query(f"min(timestamp(up)) > {now}")))
+
+    def wait_for_rules(self) -> None:
+        """Wait until every group of rules has had an evaluation that began after this call."""
+        now = SystemClock().now()
+
+        def are_evaluated() -> bool:
+            return all(datetime.fromisoformat(group["lastEvaluation"]) > now for group in self.get("rules")["groups"])
+
+        assert eventually(are_evaluated)
 
 
 @contextmanager
@@ -112,11 +127,13 @@ def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[Pr
     """Run Prometheus with the platform's alert rules, scraping the services at `addresses`, and yield a client.
 
     Prometheus has scraped every service once by then, so it sees each later increase of a counter.
-    To keep the tests short, it scrapes every second and alerts fire without a pending period.
+    To keep the tests short, it scrapes every two seconds and alerts fire without a pending period. The alerts of the
+    SLO only become pending, and its limit is raised, so that a slow machine makes no order late.
     """
     files = Path(shutil.copytree(CONFIG_DIR, directory / "prometheus"))
-    _rewrite(files / "prometheus.yml", lambda text: text.replace("interval: 15s", "interval: 1s"))
-    _rewrite(files / "alerts.yml", lambda text: re.sub(r"for: \w+", "for: 0s", text))
+    _rewrite(files / "prometheus.yml", lambda text: text.replace("interval: 15s", "interval: 2s"))
+    _rewrite(files / "alerts.yml", lambda text: text.replace('le="5.0"', 'le="300.0"'))
+    _rewrite(files / "alerts.yml", _replace_pending_periods)
     targets = [f'- {{targets: ["{address}"], labels: {{service: {name}}}}}\n' for name, address in addresses.items()]
     (files / "targets.yml").write_text("".join(targets))
     port = free_port()
@@ -132,8 +149,13 @@ def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[Pr
     ):
         prometheus = PrometheusClient(api)
         assert eventually(lambda: api.get("/-/ready").is_success), "Prometheus is not ready"
-        assert eventually(lambda: len(prometheus.get("query", query="up")["result"]) >= len(addresses))
+        assert eventually(lambda: len(prometheus.query("up == 1")) == len(addresses))
         yield prometheus
+
+
+def _replace_pending_periods(rules: str) -> str:
+    slo, heading, others = rules.partition("- name: outages")
+    return re.sub(r"for: \w+", "for: 1h", slo) + heading + re.sub(r"for: \w+", "for: 0s", others)
 
 
 def _rewrite(path: Path, change: Callable[[str], str]) -> None:

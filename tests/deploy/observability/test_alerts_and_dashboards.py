@@ -2,9 +2,11 @@
 
 import re
 from importlib import import_module
+from itertools import pairwise
 
 from dockyard.participant import servicer
 from dockyard.telemetry import metrics
+from shop.service_names import SERVICE_NAMES
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
 
 METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")
@@ -31,3 +33,17 @@ def test_every_alert_has_a_runbook() -> None:
     alerts = re.findall(r"- alert: (\w+)", (CONFIG_DIR / "alerts.yml").read_text())
     _, _, runbook = (ROOT / "docs" / "observability.md").read_text().partition("## Alerts")
     assert re.findall(r"^### (\w+)$", runbook, re.MULTILINE) == alerts
+
+
+def test_every_production_service_is_expected_to_have_a_replica() -> None:
+    expected = re.findall(r'absent\(up{job="dockyard", service="(\w+)"}\)', (CONFIG_DIR / "alerts.yml").read_text())
+    assert set(expected) >= set(SERVICE_NAMES) - {"psp"} and "psp" not in expected
+
+
+def test_duration_buckets_have_no_gaps() -> None:
+    import_module("order.main")
+    metrics.BATCH_DURATION_SECONDS.labels("test")  # A histogram without a series shows no buckets.
+    for family in metrics.REGISTRY.collect():
+        if family.type == "histogram" and re.fullmatch(r"dockyard_.*_seconds", family.name):
+            bounds = sorted({float(sample.labels["le"]) for sample in family.samples if "le" in sample.labels})[:-1]
+            assert all(upper <= 2.5 * lower for lower, upper in pairwise(bounds)), family.name
