@@ -1,8 +1,8 @@
 """Generation of a deployment's secrets: one directory per service, with one file per secret setting.
 
-Existing passwords and keys are kept, so generation is safe to repeat. Only the TLS certificates, their keys and the
-rules of the Redis users are replaced. The container platform mounts each directory only into its own service, which
-reads it through settings such as `DOCKYARD_TRIPS_DATABASE_URL_FILE`. See docs/deployment.md.
+What an operator has written is kept, so generation is safe to repeat. Only the generated TLS certificates and Redis
+users are replaced. The container platform mounts each directory only into its own service, which reads it through
+settings such as `DOCKYARD_TRIPS_DATABASE_URL_FILE`. See docs/deployment.md.
 """
 
 import fcntl
@@ -12,16 +12,16 @@ import secrets
 import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 import msgspec
 
 from dockyard.network.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.credentials import complete_peer_secrets, load_issuer
-from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
+from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, is_from_ca, issue_certificate
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.database_provisioning import (
     DatabaseSpec,
@@ -60,6 +60,9 @@ DIRECTORY_HINT = "choose another directory"
 # A PostgreSQL identifier that needs no quoting.
 IDENTIFIER_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 REDIS_USER_PATTERN = re.compile(r"[\w.-]+")
+GENERATED_REDIS_USER_PATTERN = re.compile(r"^user \S+ reset on #\w{64} resetchannels\b.*\n", re.MULTILINE)
+# The options of a PostgreSQL URL that secure the connection. Others, such as `sslkey`, may hold the admin's identity.
+TLS_OPTIONS = ("sslmode=", "sslrootcert=", "sslcrl=", "sslnegotiation=", "ssl_min_protocol_", "ssl_max_protocol_")
 GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -128,7 +131,7 @@ class SecretsDirectory:
         admin_password = self._get_or_create(created, POSTGRES, "password", _generate_password())
         self._get_or_create(created, REDIS, REDIS_CONFIG_FILE, _new_redis_config())
         admin_url = f"postgresql://postgres:{quote(admin_password)}@{postgres}/postgres"
-        self._get_or_create(created, POSTGRES, ADMIN_URL_FILE, admin_url)
+        tls_query = _extract_tls_query(self._get_or_create(created, POSTGRES, ADMIN_URL_FILE, admin_url))
         existing = next(self._directory.glob("*/redis_namespace"), None)
         namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
         for generated in self._system.load_plugin().generate_secrets():
@@ -136,7 +139,7 @@ class SecretsDirectory:
         logins = {}
         for name, service in self._system.services.items():
             role = database_name(self._system.name, name)
-            url = f"postgresql://{role}:{_generate_password()}@{postgres}/{role}"
+            url = f"postgresql://{role}:{_generate_password()}@{postgres}/{role}{tls_query}"
             logins[name] = self._parse_login(
                 name, "database_url", self._get_or_create(created, name, "database_url", url)
             )
@@ -159,10 +162,13 @@ class SecretsDirectory:
         # The read-only role is the same in every database, so it has one password.
         readers = (self._parse_login(TOOLS, TARGET_FILE, url) for url in target.database_urls.values())
         password = next((login.password for login in readers if login.role == READONLY_ROLE), _generate_password())
+        # Edit the JSON itself, because `RemoteDeployment` drops the keys that it does not know.
+        content = msgspec.json.decode(path.read_bytes()) if path.exists() else {"services": {}}
         for name, login in missing.items():
-            target.services[name] = _address_in_deployment(self._system.services[name])
-            target.database_urls[name] = build_database_url(login.url, login.database, READONLY_ROLE, password)
-        return [_write_atomically(path, msgspec.json.encode(target).decode())]
+            content["services"][name] = _address_in_deployment(self._system.services[name])
+            url = build_database_url(login.url, login.database, READONLY_ROLE, password)
+            content.setdefault("database_urls", {}).setdefault(name, url)
+        return [_write_atomically(path, msgspec.json.encode(content).decode())]
 
     def _add_peer_secrets(self) -> list[Path]:
         """Give every pair of gRPC peers a secret, keeping the existing ones, and return the files written."""
@@ -192,38 +198,51 @@ class SecretsDirectory:
             created, target_path = [], self._directory / TOOLS / TARGET_FILE
             target = RemoteDeployment.from_file(target_path)
             issuer = load_issuer(target.development_key)
+            paths = {name: self._directory / name / DEVELOPMENT_KEY_FILE for name in self._system.services}
+            for name, path in paths.items():
+                if path.exists() and self._read(name, DEVELOPMENT_KEY_FILE) != issuer.public_key.strip():
+                    raise HostEnvironmentError(
+                        f"{path} does not match `development_key` in {target_path}: "
+                        f"restore that key, or delete each service's {DEVELOPMENT_KEY_FILE}"
+                    )
             if not target.development_key:
-                content = msgspec.json.encode(replace(target, development_key=issuer.private_key))
-                created.append(_write_atomically(target_path, content.decode()))
-            for name in self._system.services:
-                path = self._directory / name / DEVELOPMENT_KEY_FILE
-                if not path.exists() or self._read(name, DEVELOPMENT_KEY_FILE) != issuer.public_key.strip():
-                    created.append(_write_atomically(path, issuer.public_key))
-            return created
+                content = msgspec.json.decode(target_path.read_bytes()) | {"development_key": issuer.private_key}
+                created.append(_write_atomically(target_path, msgspec.json.encode(content).decode()))
+            missing = [path for path in paths.values() if not path.exists()]
+            return created + [_write_atomically(path, issuer.public_key) for path in missing]
 
     def _add_redis_login(self, service: str, default_url: str, namespace: str) -> list[Path]:
-        """Give a service's Redis URL a user of its own, unless it names one, and return its path if it was written."""
+        """Give a service's Redis URL its own user, unless it has a login, and return its path if it was written."""
         path = self._directory / service / "redis_url"
         url = self._read(service, "redis_url") if path.exists() else default_url
         if not is_parseable_url(url):
             raise HostEnvironmentError(f"{path}: the URL {MALFORMED_URL_MESSAGE}")
-        if urlsplit(url).username not in (None, "", "default"):
+        parts = urlsplit(url)
+        if "@" in parts.netloc or any(key.endswith(("username", "password")) for key in parse_qs(parts.query)):
             return []
         return [_write_atomically(path, RedisUser(user_name(namespace, service), _generate_password()).log_in(url))]
 
+    def find_services_without_redis_user(self) -> list[str]:
+        """Return the services whose Redis URL has no `USER:` of its own, as with a provider's access key."""
+        names = [name for name, service in self._system.services.items() if service.uses_redis]
+        return [name for name in names if self._read_redis_user(name).name == "default"]
+
+    def _read_redis_user(self, service: str) -> RedisUser:
+        url = urlsplit(self._read(service, "redis_url"))
+        return RedisUser(unquote(url.username or "default"), unquote(url.password or ""))
+
     def define_redis_users(self, get_rules: Callable[[str, str], str]) -> list[str]:
-        """Return the arguments of `ACL SETUSER` for the user in each service's Redis URL.
+        """Return the arguments of `ACL SETUSER` for the user in each service's Redis URL, except the default user.
 
         Args:
             get_rules: Returns the ACL rules for a namespace and the name of a service.
         """
         definitions: dict[str, str] = {}
         for name in (name for name, service in self._system.services.items() if service.uses_redis):
-            url = urlsplit(self._read(name, "redis_url"))
-            user = RedisUser(unquote(url.username or "default"), unquote(url.password or ""))
-            if user.name in ("default", *definitions) or not (
-                user.password and REDIS_USER_PATTERN.fullmatch(user.name)
-            ):
+            user = self._read_redis_user(name)
+            if user.name == "default":
+                continue
+            if user.name in definitions or not (user.password and REDIS_USER_PATTERN.fullmatch(user.name)):
                 raise HostEnvironmentError(
                     f"{self._directory / name / 'redis_url'} needs a user and a password of its own: "
                     f"remove its USER:PASSWORD@, and run `dockyard secrets create {self._directory}`"
@@ -235,11 +254,12 @@ class SecretsDirectory:
         """Bring the users in the Redis configuration up to date, and return its path if it was written."""
         with self._lock():
             path, old = self._directory / REDIS / REDIS_CONFIG_FILE, self._read(REDIS, REDIS_CONFIG_FILE) + "\n"
-            settings, heading, _ = old.partition(REDIS_USERS_HEADING)
+            settings, heading, old_users = old.partition(REDIS_USERS_HEADING)
             if not heading:
                 raise HostEnvironmentError(f"{path} has no heading for the users: delete it to generate a new one")
             users = "".join(f"user {definition}\n" for definition in self.define_redis_users(get_rules))
-            new = settings + heading + users
+            # Lines that an operator has appended move above the heading.
+            new = settings + GENERATED_REDIS_USER_PATTERN.sub("", old_users) + heading + users
             return [] if new == old else [_write_atomically(path, new)]
 
     def _store_together(self, secrets: Secrets) -> list[Path]:
@@ -265,19 +285,31 @@ class SecretsDirectory:
     def issue_certificates(self) -> list[Path]:
         """Issue new TLS certificates to every service, Prometheus and the CLI, and return the files written.
 
-        The CA is created on the first call and reused afterwards.
+        The CA is created on the first call and reused afterwards. Another CA's certificates are never replaced.
         """
         self._restrict_permissions()
         with self._lock():
             created: list[Path] = []
             ca_pem = self._get_or_create(created, TOOLS, CA_KEY_PAIR_FILE, create_ca())
-            for owner in (*self._system.services, PROMETHEUS, TOOLS):
+            owners = (*self._system.services, PROMETHEUS, TOOLS)
+            for owner in owners:
+                self._check_certificates_are_generated(owner, ca_pem)
+            for owner in owners:
                 host = self._system.services[owner].host_name if owner in self._system.services else owner
                 names = [*dict.fromkeys((owner, host)), *(f"{host}-{end}" for end in ("grpc", "admin", "2-admin"))]
                 files = (*issue_certificate(ca_pem, names), extract_ca_certificate(ca_pem))
                 for name, text in zip((CERT_FILE, KEY_FILE, CA_FILE), files, strict=True):
                     created.append(_write_atomically(self._directory / owner / "tls" / name, text))
             return created
+
+    def _check_certificates_are_generated(self, owner: str, ca_pem: str) -> None:
+        directory = self._directory / owner / "tls"
+        found = {name: self._read(owner, f"tls/{name}") for name in (CERT_FILE, CA_FILE) if (directory / name).exists()}
+        has_only_key = (directory / KEY_FILE).exists() and CERT_FILE not in found
+        if has_only_key or not all(is_from_ca(pem, ca_pem) for pem in found.values()):
+            raise HostEnvironmentError(
+                f"{directory} has a certificate or key that this command did not issue: omit --tls, or move it away"
+            )
 
     def _get_or_create(self, created: list[Path], owner: str, name: str, value: str) -> str:
         """Return the content of a secret file. If the file is missing, write `value` and add its path to `created`."""
@@ -382,6 +414,12 @@ def owner_directory(service: str) -> str:
     return f"{service}-owner"
 
 
+def _extract_tls_query(url: str) -> str:
+    """Return a PostgreSQL URL's TLS options, such as `?sslmode=require`, or an empty string if it has none."""
+    options = [option for option in url.partition("?")[2].split("&") if option.startswith(TLS_OPTIONS)]
+    return "?" + "&".join(options) if options else ""
+
+
 def _build_owner_url(login: DatabaseLogin) -> str:
     return build_database_url(login.url, login.database, owner_role(login.database), _generate_password())
 
@@ -389,6 +427,8 @@ def _build_owner_url(login: DatabaseLogin) -> str:
 def _write_atomically(path: Path, text: str) -> Path:
     """Write a read-only file atomically, so that a crash never leaves a partial file, and return its path."""
     with translate_write_errors(path, DIRECTORY_HINT):
+        if path.is_symlink():
+            raise HostEnvironmentError(f"{path} must be written, but is a symbolic link: replace it with a file")
         path.parent.mkdir(parents=True, exist_ok=True)
         temp_path = path.with_name(f".{path.name}.unfinished")
         temp_path.unlink(missing_ok=True)

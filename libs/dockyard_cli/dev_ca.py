@@ -46,6 +46,18 @@ def extract_ca_certificate(ca_pem: str) -> str:
     return x509.load_pem_x509_certificate(ca_pem.encode()).public_bytes(Encoding.PEM).decode()
 
 
+def is_from_ca(pem: str, ca_pem: str) -> bool:
+    """Return whether `pem` is a single certificate, and is either the CA's own or names the CA as its issuer.
+
+    Only names are compared, so the certificates of an earlier CA from `create_ca` count too.
+    """
+    try:
+        (certificate,) = x509.load_pem_x509_certificates(pem.encode())
+    except ValueError:
+        return False
+    return x509.load_pem_x509_certificate(ca_pem.encode()).subject in (certificate.issuer, certificate.subject)
+
+
 def issue_certificate(ca_pem: str, names: Sequence[str], days: int = CERTIFICATE_VALIDITY_DAYS) -> tuple[str, str]:
     """Issue a TLS certificate for the DNS names in `names`, and return the certificate and its key as PEM.
 

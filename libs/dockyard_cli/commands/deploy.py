@@ -97,8 +97,8 @@ def create_secrets(
 ) -> None:
     """Generate a deployment's missing passwords and keys.
 
-    Existing secrets are kept, except that --tls replaces the TLS certificates. The Redis users get the rules for the
-    services' current topics.
+    Existing secrets are kept, except that --tls renews the certificates that it has issued. The Redis users get the
+    rules for the services' current topics.
     """
     system = System.find()
     secrets = SecretsDirectory(directory, system)
@@ -108,6 +108,7 @@ def create_secrets(
         *(secrets.create_development_key() if development_key else ()),
         *(secrets.issue_certificates() if tls else ()),
     )
+    _warn_about_missing_redis_users(secrets)
     created = [*dict.fromkeys(map(str, paths))]
     print_result(
         {"directory": str(directory), "created": created}, as_json, lambda: f"{len(created)} new secrets in {directory}"
@@ -126,12 +127,22 @@ def print_redis_users(
     """
     system = System.find()
     get_rules = (lambda _namespace, _name: SENTINEL_RULES) if sentinel else partial(_get_redis_rules, system)
-    commands = [f"ACL SETUSER {user}" for user in SecretsDirectory(directory, system).define_redis_users(get_rules)]
+    secrets = SecretsDirectory(directory, system)
+    commands = [f"ACL SETUSER {user}" for user in secrets.define_redis_users(get_rules)]
+    _warn_about_missing_redis_users(secrets)
     if as_json:
         print_result({"commands": commands}, as_json, lambda: "")
         return
     for command in commands:
         print_line(command)
+
+
+def _warn_about_missing_redis_users(secrets: SecretsDirectory) -> None:
+    if names := secrets.find_services_without_redis_user():
+        print_stderr(
+            f"no Redis user is defined for {', '.join(names)}, which may therefore reach other services' keys:"
+            " if the server supports users, remove the login from redis_url, and run `dockyard secrets create`"
+        )
 
 
 def _get_redis_rules(system: System, namespace: str, name: str) -> str:
