@@ -9,7 +9,8 @@ spec:
   podSelector: {}
   policyTypes: [Ingress, Egress]
 ---
-# Every pod may query DNS.
+# Every pod may query DNS, by default at any address. No selector matches a resolver on the node, such as NodeLocal
+# DNSCache, and its address differs between clusters.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: allow-dns}
@@ -17,8 +18,7 @@ spec:
   podSelector: {}
   policyTypes: [Egress]
   egress:
-    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
-      ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
+    - ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
 ---
 # The peers of order. gRPC is allowed both ways, because a participant queries its coordinator for outcomes.
 apiVersion: networking.k8s.io/v1

@@ -64,6 +64,8 @@ pod: {}
 
 networkPolicy:
   enabled: true
+  # Where the pods may reach port 53, such as [{ipBlock: {cidr: 169.254.20.10/32}}]. An empty list allows any address.
+  dnsServers: []
   # Where the services may connect, except in development. Restrict each `to` to the addresses of your servers.
   egress:
     postgres: {to: [{ipBlock: {cidr: 0.0.0.0/0}}], ports: [5432]}

@@ -139,12 +139,13 @@ def test_a_production_console_without_a_client_mounts_no_secret() -> None:
 
 def test_the_production_console_reaches_only_the_admin_ports_dns_and_the_issuer() -> None:
     issuer = {"ipBlock": {"cidr": "10.20.2.0/24"}}
-    manifests = render(console=CONSOLE, networkPolicy={"egress": {"issuer": {"to": [issuer], "ports": [8443]}}})
+    dns = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}
+    policy = {"dnsServers": [dns], "egress": {"issuer": {"to": [issuer], "ports": [8443]}}}
+    manifests = render(console=CONSOLE, networkPolicy=policy)
     for side in ("ingress", "egress"):
         edges = {edge for edge in allowed_edges(manifests, side) if "console" in edge}
         assert edges == {("console", service.name, service.admin_http_port) for service in PUBLIC}
     pod = pod_templates(manifests)["console"]
-    dns = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}
     outside = {port: peer for peer, port in rules(manifests, "egress", pod) if "podSelector" not in peer}
     assert outside == {53: dns, 8443: issuer}
     callers = {"namespaceSelector": {"matchLabels": {"dockyard": "callers"}}}

@@ -483,7 +483,7 @@ def rules(manifests: Sequence[Manifest], side: str, pod: Manifest) -> Iterator[t
         if selects(policy["spec"]["podSelector"], pod):
             for rule in policy["spec"].get(side, ()):
                 assert all("endPort" not in port for port in rule["ports"])
-                peers = rule["from" if side == "ingress" else "to"]
+                peers = rule["from"] if side == "ingress" else rule.get("to", [{}])
                 yield from ((peer, port["port"]) for peer in peers for port in rule["ports"])
 
 
@@ -502,6 +502,18 @@ def test_network_policies_allow_only_the_required_traffic(manifests: Sequence[Ma
     default_deny = filter_by_kind(manifests, "NetworkPolicy")["default-deny"]["spec"]
     assert default_deny == {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
     assert {*allowed_edges(manifests, "egress")} == {*allowed_edges(manifests, "ingress")} == expected_edges(system)
+
+
+def test_only_dns_is_allowed_at_any_address(manifests: Sequence[Manifest]) -> None:
+    """A resolver on the node matches no selector, and with Cilium it may match no `ipBlock` either."""
+    for name, pod in pod_templates(manifests).items():
+        assert {port for peer, port in rules(manifests, "egress", pod) if not peer} == {53}, name
+
+
+def test_egress_rules_have_no_named_ports(manifests: Sequence[Manifest]) -> None:
+    """Older versions of Cilium skip the rule if any two pods in the cluster give the name different numbers."""
+    for name, pod in pod_templates(manifests).items():
+        assert [port for _, port in rules(manifests, "egress", pod) if isinstance(port, str)] == [], name
 
 
 def test_other_namespaces_reach_only_their_ports(manifests: Sequence[Manifest], system: System) -> None:

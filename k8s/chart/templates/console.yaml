@@ -102,11 +102,44 @@ spec:
       ports: [{port: http}]
 {{- end }}
   egress:
-    - to: [{podSelector: {{ include "dockyard.internal.servicePods" $ }}}]
+    # Ports are numbers, because older versions of Cilium skip an egress rule whose named port has several numbers.
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports:
-        - {port: admin-http}
+        - {port: 8121}
 {{- if $.Values.development.enabled }}
-        - {port: http}
+        - {port: 8101}
+{{- end }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: payment}}}]
+      ports:
+        - {port: 8122}
+{{- if $.Values.development.enabled }}
+        - {port: 8102}
+{{- end }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: inventory}}}]
+      ports:
+        - {port: 8123}
+{{- if $.Values.development.enabled }}
+        - {port: 8103}
+{{- end }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: shipping}}}]
+      ports:
+        - {port: 8124}
+{{- if $.Values.development.enabled }}
+        - {port: 8104}
+{{- end }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: cart}}}]
+      ports:
+        - {port: 8125}
+{{- if $.Values.development.enabled }}
+        - {port: 8105}
+{{- end }}
+{{- if $.Values.development.enabled }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: psp}}}]
+      ports:
+        - {port: 8129}
+{{- if $.Values.development.enabled }}
+        - {port: 8109}
+{{- end }}
 {{- end }}
 
     {{- with and (not $.Values.development.enabled) $.Values.networkPolicy.egress.issuer }}

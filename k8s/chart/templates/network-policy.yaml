@@ -8,7 +8,8 @@ spec:
   podSelector: {{ include "dockyard.internal.allPods" $ }}
   policyTypes: [Ingress, Egress]
 ---
-# Every pod may query DNS.
+# Every pod may query DNS, by default at any address. No selector matches a resolver on the node, such as NodeLocal
+# DNSCache, and its address differs between clusters.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: allow-dns}
@@ -16,8 +17,10 @@ spec:
   podSelector: {{ include "dockyard.internal.allPods" $ }}
   policyTypes: [Egress]
   egress:
-    - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
-      ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
+    - ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
+{{- if $.Values.networkPolicy.dnsServers }}
+      to: {{ include "dockyard.internal.quote" $.Values.networkPolicy.dnsServers }}
+{{- end }}
 ---
 # The peers of order. gRPC is allowed both ways, because a participant queries its coordinator for outcomes.
 apiVersion: networking.k8s.io/v1

@@ -57,10 +57,31 @@ spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: console}}
   policyTypes: [Ingress, Egress]
   egress:
-    - to: [{podSelector: {matchLabels: {app.kubernetes.io/component: service}}}]
+    # Ports are numbers, because older versions of Cilium skip an egress rule whose named port has several numbers.
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports:
-        - {port: admin-http}
-        - {port: http}
+        - {port: 8121}
+        - {port: 8101}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: payment}}}]
+      ports:
+        - {port: 8122}
+        - {port: 8102}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: inventory}}}]
+      ports:
+        - {port: 8123}
+        - {port: 8103}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: shipping}}}]
+      ports:
+        - {port: 8124}
+        - {port: 8104}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: cart}}}]
+      ports:
+        - {port: 8125}
+        - {port: 8105}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: psp}}}]
+      ports:
+        - {port: 8129}
+        - {port: 8109}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

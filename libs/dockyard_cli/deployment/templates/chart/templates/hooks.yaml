@@ -72,8 +72,10 @@ spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: helm-hooks}}
   policyTypes: [Egress]
   egress:
-    - to: [{podSelector: {{ include "dockyard.internal.servicePods" . }}}]
-      ports: [{port: http}]
+    {{- range $name, $service := include "dockyard.internal.services" . | fromJson }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: {{ $name }}}}}]
+      ports: [{port: {{ $service.ports.http }}}]
+    {{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
