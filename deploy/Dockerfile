@@ -49,6 +49,8 @@ RUN /opt/dockyard/bin/python -m compileall -q /srv \
 
 # hadolint ignore=DL3006
 FROM ${PYTHON_IMAGE} AS bare
+# The official image has no bytecode for the standard library, so every start of a process would compile it.
+RUN python3 -m compileall -q -x '/(site-packages|tests?)/' "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 ENV PATH=/opt/dockyard/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 GRPC_ENABLE_FORK_SUPPORT=false
 LABEL org.opencontainers.image.title="Dockyard" \
       org.opencontainers.image.description="A microservices reference platform: order, payment, inventory, shipping" \

@@ -42,11 +42,10 @@ class Project:
         return self.compose("run", "--rm", "-T", "dockyard", *arguments).strip()
 
     def adapt_to_this_machine(self) -> None:
-        """Select stand-in images if no image registry is reachable, and let the build use pip's CA certificate."""
-        try:
-            self.docker.run("pull", "--quiet", "docker.io/library/redis:7.2-bookworm")
-        except RuntimeError:
-            (self.directory / ".env").write_text(self.run(str(ROOT / "deploy/offline/bases")))
+        """Use the third-party images that the checkout selects, and let the build use pip's CA certificate."""
+        lines = (ROOT / ".env").read_text().splitlines() if (ROOT / ".env").exists() else []
+        images = [line for line in lines if "_IMAGE=" in line and not line.startswith("DOCKYARD")]
+        (self.directory / ".env").write_text("\n".join(images))
         if certificate := os.environ.get("PIP_CERT"):
             (self.directory / "ca.pem").write_bytes(Path(certificate).read_bytes())
             build = {"build": {"network": "host", "secrets": ["ca"]}}

@@ -229,7 +229,19 @@ def test_third_party_images_can_be_pinned_to_digests(tmp_path: Path, registry_av
     result = subprocess.run([ROOT / "deploy/digests"], env=environ, capture_output=True, text=True, check=False)
     digests = {image: sha256(image.encode()).hexdigest() for image in third_party_images().values()}
     pinned = {f"{name}={image}@sha256:{digests[image]}" for name, image in third_party_images().items()}
-    assert (result.returncode, set(result.stdout.splitlines())) == ((0, pinned) if registry_available else (1, set()))
+    assert (result.returncode, set(result.stdout.split())) == ((0, pinned) if registry_available else (1, set()))
+    assert result.stdout.startswith("\n"), "the output would continue an unfinished last line of .env"
+
+
+def test_a_failed_pull_is_reported_and_selects_no_other_image(tmp_path: Path) -> None:
+    shutil.copytree(ROOT / "deploy", tmp_path / "deploy", ignore=shutil.ignore_patterns("offline"))
+    client = tmp_path / "docker"
+    client.write_text("#!/bin/sh\necho 429 Too Many Requests >&2\nexit 1\n")
+    client.chmod(0o755)
+    environ = {"PATH": os.environ["PATH"], "DOCKER": str(client)}
+    result = subprocess.run([tmp_path / "deploy/images"], env=environ, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stderr) == (1, "429 Too Many Requests\n")
+    assert [*tmp_path.glob(".env*")] == []
 
 
 def test_pinning_fails_if_it_cannot_read_one_of_the_files(tmp_path: Path) -> None:
