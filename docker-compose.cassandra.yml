@@ -55,13 +55,27 @@ services:
     depends_on: {cassandra-2: {condition: service_healthy}}
     volumes: ["cassandra-3-data:/var/lib/cassandra"]
 
+  # Copies the schema into a volume, for the same reason as the job `config-files`.
+  cassandra-files:
+    image: ${DOCKYARD_IMAGE:-dockyard}-tools:${DOCKYARD_VERSION:-local}
+    pull_policy: never
+    entrypoint: [cp, services/cart/cassandra.cql, /config]
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    network_mode: none
+    depends_on: {secrets: {condition: service_completed_successfully}}
+    volumes: ["cassandra-config:/config"]
+
   cassandra-schema:
     <<: *client
-    command: [cqlsh, cassandra-1, --request-timeout=60, --file=/cassandra.cql]
+    command: [cqlsh, cassandra-1, --request-timeout=60, --file=/config/cassandra.cql]
     environment: {HOME: /tmp}
     restart: "no"
-    depends_on: {cassandra-3: {condition: service_healthy}}
-    volumes: ["./services/cart/cassandra.cql:/cassandra.cql:ro"]
+    depends_on:
+      cassandra-3: {condition: service_healthy}
+      cassandra-files: {condition: service_completed_successfully}
+    volumes: ["cassandra-config:/config:ro"]
 
   cart: *cart
   cart-2: *cart
@@ -70,6 +84,7 @@ networks:
   cassandra: {internal: true}
 
 volumes:
+  cassandra-config:
   cassandra-1-data:
   cassandra-2-data:
   cassandra-3-data:

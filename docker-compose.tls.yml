@@ -41,9 +41,8 @@ services:
   console:
     environment: {DOCKYARD_TLS_DIRECTORY: /secrets/tls}
   prometheus:
-    volumes:
-      - ./deploy/observability/prometheus-tls.yml:/etc/dockyard/prometheus.yml:ro
-      - prometheus-secrets:/secrets:ro
+    command: [--config.file=/etc/dockyard/prometheus-tls.yml]
+    volumes: ["prometheus-secrets:/secrets:ro"]
 
 volumes:
   prometheus-secrets:

@@ -119,6 +119,15 @@ services:
       - redis-secrets:/secrets/redis
       - tools-secrets:/secrets/tools
 
+  # Copies the servers' configuration from the image into volumes. A bind mount would keep the files' owner and modes,
+  # so the servers' users could not read a clone that was made with a umask such as 027.
+  config-files:
+    <<: *tool
+    entrypoint: [sh, -ec, "rm -rf /config/*/*; cp -R deploy/gateway deploy/observability /config"]
+    network_mode: none
+    depends_on: {secrets: {condition: service_completed_successfully}}
+    volumes: ["gateway-config:/config/gateway", "observability-config:/config/observability"]
+
   postgres:
     image: ${POSTGRES_IMAGE:-docker.io/library/postgres:17-bookworm}
     command:
@@ -490,7 +499,8 @@ services:
     mem_limit: 512m
     ulimits: {nofile: 16384}
     healthcheck: {<<: *healthy, test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8101"]}
-    volumes: ["./deploy/gateway:/etc/dockyard:ro"]
+    depends_on: {config-files: {condition: service_completed_successfully}}
+    volumes: ["gateway-config:/etc/dockyard:ro"]
     ports:
       - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}00:8100"
       - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01:8101"
@@ -589,7 +599,8 @@ services:
     # 16686 by default. An instance with its own port prefix, such as 83, uses 8386.
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86:16686"]
     mem_limit: 512m
-    volumes: ["./deploy/observability:/etc/dockyard:ro"]
+    depends_on: {config-files: {condition: service_completed_successfully}}
+    volumes: ["observability-config:/etc/dockyard:ro"]
     networks:
       front:
       order-data: {aliases: [jaeger-otlp]}
@@ -610,22 +621,25 @@ services:
     environment: {GOMEMLIMIT: 400MiB}
     user: "65532:65532"
     mem_limit: 512m
-    volumes: ["./deploy/observability:/etc/dockyard:ro"]
+    depends_on: {config-files: {condition: service_completed_successfully}}
+    volumes: ["observability-config:/etc/dockyard:ro"]
     networks: [observers, order-data, payment-data, inventory-data, shipping-data, cart-data, psp-data]
 
   prometheus:
     <<: *server
     profiles: [observability]
     image: ${PROMETHEUS_IMAGE:-docker.io/prom/prometheus:v3.5.0}
-    command:
-      - --config.file=/etc/dockyard/prometheus.yml
+    entrypoint:
+      - /bin/prometheus
       - --storage.tsdb.path=/prometheus
       - --storage.tsdb.retention.time=30d
       - --storage.tsdb.retention.size=4GB
+    command: [--config.file=/etc/dockyard/prometheus.yml]
     user: "65534:65534"
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}90:9090"]
     mem_limit: 512m
-    volumes: ["./deploy/observability:/etc/dockyard:ro", "prometheus-data:/prometheus"]
+    depends_on: {config-files: {condition: service_completed_successfully}}
+    volumes: ["observability-config:/etc/dockyard:ro", "prometheus-data:/prometheus"]
     networks:
       front:
       order-data:
@@ -654,7 +668,8 @@ services:
     tmpfs: [/tmp, "/var/lib/grafana:uid=472"]
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}30:3000"]
     mem_limit: 384m
-    volumes: ["./deploy/observability:/etc/dockyard:ro"]
+    depends_on: {config-files: {condition: service_completed_successfully}}
+    volumes: ["observability-config:/etc/dockyard:ro"]
     networks: [front, observers]
 
 # One internal network for each pair that communicates. Services call each other by aliases that exist only in these
@@ -674,11 +689,14 @@ networks:
   observers: {internal: true}
   # Publishes ports on the host, and lets the services call outside systems. Containers cannot reach each other through it.
   front:
-    driver_opts: {com.docker.network.bridge.enable_icc: "false"}
+    # Rootless Docker needs `sudo modprobe br_netfilter` for this. DOCKYARD_ENABLE_ICC=true gives up the isolation instead.
+    driver_opts: {com.docker.network.bridge.enable_icc: "${DOCKYARD_ENABLE_ICC:-false}"}
 
 volumes:
   postgres-data:
   prometheus-data:
+  gateway-config:
+  observability-config:
   order-secrets:
   order-owner-secrets:
   payment-secrets:

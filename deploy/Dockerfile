@@ -25,10 +25,11 @@ COPY libs/pyproject.toml deploy/register_package.py /tmp/
 COPY libs/dockyard /srv/libs/dockyard
 COPY services /srv/services
 # No service needs the shop's commands or its audit. The .pyi files that are not generated stay: the framework's packages
-# read their lists of exports from them.
+# read their lists of exports from them. COPY keeps the modes of the checkout, which other users may be unable to read.
 RUN rm -r /srv/services/shop/cli /srv/services/shop/audit \
  && find /srv -name '*_pb2*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
+ && chmod -R a+rX /srv \
  && cp /srv/libs/dockyard/process/readiness_probe.py /opt/dockyard/ \
  && /opt/dockyard/bin/python /tmp/register_package.py
 
@@ -43,6 +44,7 @@ COPY --from=runtime /opt/dockyard/readiness_probe.py /opt/dockyard/
 # Everything that .dockerignore lists.
 COPY . /srv
 RUN /opt/dockyard/bin/python -m compileall -q /srv \
+ && chmod -R a+rX /srv \
  && /opt/dockyard/bin/python /tmp/register_package.py /srv \
  && printf '#!/bin/sh\nexec /opt/dockyard/bin/python -P -m dockyard_cli "$@"\n' > /opt/dockyard/bin/dockyard \
  && chmod 755 /opt/dockyard/bin/dockyard
@@ -60,11 +62,12 @@ WORKDIR /srv
 FROM bare AS tools
 COPY --from=cli /opt/dockyard /opt/dockyard
 COPY --from=cli /srv /srv
-# One directory for each owner of secrets. A new volume inherits the owner of the directory on which it is first mounted.
+# The mount points of the secrets and the configuration. A new volume inherits the owner of the directory on which it is first mounted.
 RUN services=$(python -c 'from dockyard_cli import System; print(*System.find().services)') \
  && for owner in $services postgres redis prometheus tools; do mkdir -p "/secrets/$owner"; done \
  && for service in $services; do mkdir "/secrets/$service-owner"; done \
- && chown -R 65532:65532 /secrets && chmod 700 /secrets
+ && mkdir -p /config/gateway /config/observability \
+ && chown -R 65532:65532 /config /secrets && chmod 700 /secrets
 USER 65532:65532
 ENTRYPOINT ["dockyard"]
 

@@ -196,8 +196,18 @@ def next_version(docker: DockerCli, tmp_path_factory: pytest.TempPathFactory) ->
         versions = tree / "services" / service.name / "migrations" / "versions"
         before = ScriptDirectory(versions.parent).get_current_head()
         (versions / "next.py").write_text(MIGRATION.format(revision=NEXT_VERSION, before=before))
+    # As in a checkout that was made with umask 077.
+    subprocess.run(["chmod", "-R", "go=", tree], check=True)
     docker.build(NEXT_VERSION, tree)
     return NEXT_VERSION
+
+
+@pytest.mark.parametrize("suffix", ["", "-tools"])
+def test_images_are_readable_and_have_bytecode(docker: DockerCli, next_version: str, suffix: str) -> None:
+    image = f"{os.environ.get('DOCKYARD_IMAGE', 'dockyard')}{suffix}:{next_version}"
+    run = partial(docker.run, "run", "--rm", "--network=none", "--entrypoint=", image)
+    assert run("find", "/srv", "/opt/dockyard", "!", "-readable") == ""
+    run("python", "-c", "import asyncio, os; os.stat(asyncio.__spec__.cached)")
 
 
 def _has_at_least(items: Sequence[object], count: int) -> bool:

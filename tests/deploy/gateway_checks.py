@@ -60,6 +60,7 @@ def echo(docker: DockerCli, tmp_path: Path) -> Iterator[httpx.Client]:
     override.write_text(json.dumps({"services": {"psp": {"entrypoint": ["python", "-c", script], "restart": "no"}}}))
     project = ComposeProject(docker, "dockyard-echo", (89, 99), {"COMPOSE_FILE": f"docker-compose.yml:{override}"})
     try:
+        project.compose("run", "--rm", "-T", "--no-deps", "config-files")
         project.compose("up", "--detach", "--no-build", "--no-deps", "--wait", "gateway", "psp")
         with httpx.Client(base_url=f"http://127.0.0.1:{ECHO_PORT}", timeout=TIMEOUT_SECONDS, trust_env=False) as client:
             assert eventually(lambda: client.get("/readyz").is_success)

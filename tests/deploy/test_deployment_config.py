@@ -168,6 +168,21 @@ def test_compose_containers_have_no_privileges() -> None:
         assert int(compose_service(name)["user"].partition(":")[0]) > 0, name
 
 
+@pytest.mark.parametrize(
+    "file", sorted(path.name for path in ROOT.glob("docker-compose*.yml") if "override" not in path.name)
+)
+def test_compose_mounts_nothing_from_the_checkout(file: str) -> None:
+    """The containers' users cannot read a checkout that was made with umask 027."""
+    (config,) = load_yaml(file)
+    mounts = [mount for container in config["services"].values() for mount in container.get("volumes", ())]
+    assert {mount.partition(":")[0] for mount in mounts} <= config["volumes"].keys()
+
+
+def test_compose_isolates_containers_unless_the_user_opts_out() -> None:
+    options = load_yaml("docker-compose.yml")[0]["networks"]["front"]["driver_opts"]
+    assert options == {"com.docker.network.bridge.enable_icc": "${DOCKYARD_ENABLE_ICC:-false}"}
+
+
 def test_compose_builds_each_image_once() -> None:
     """Check that exactly one Compose service builds each image, and that the others do not try to pull it.
 

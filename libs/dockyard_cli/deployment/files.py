@@ -59,8 +59,6 @@ def apply_changes(changes: Changes) -> list[Path]:
             path.parent.mkdir(parents=True, exist_ok=True)
             unfinished = path.with_name(f".{path.name}.unfinished")
             unfinished.write_text(text, encoding="utf-8")
-            # Containers mount some of the files, and run with their own user ids.
-            unfinished.chmod(0o644)
             unfinished.replace(path)
     return [*changes]
 

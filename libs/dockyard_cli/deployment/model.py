@@ -33,7 +33,7 @@ YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", 
 RESERVED_HOSTS = re.compile(
     r"allow-dns|auth-settings|callers|collector|data|databases|default-deny|dockyard|grafana|jaeger(-.*)?|kustomization"
     r"|gateway|namespace|network-policy|observability|observers|operators|ready|secrets|seed|servers|service-image|tmp"
-    r"|console-(http|to-services)|helm-.*|to-(external-peers|issuer|jaeger|postgres|redis)|.*-"
+    r"|config-files|console-(http|to-services)|helm-.*|to-(external-peers|issuer|jaeger|postgres|redis)|.*-"
 )
 # The templates append these to a service's name.
 HOST_SUFFIXES = ("2", "2-admin", "admin", "external", "grpc", "http", "owner", "public", "schema")
