@@ -46,3 +46,41 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "3.15"}
       - run: ${{ matrix.command }}
+
+  # The README's two deployments, with the official images. A test compares the first script of each job with the README.
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - run: |
+          docker compose up --build --detach
+          docker compose logs seed
+          docker compose run --rm dockyard order place lamp=1 shade=1
+      - run: docker compose run --rm dockyard audit --settle-seconds 90
+      - if: failure()
+        run: docker compose logs --tail 30
+
+  kind:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.15"}
+      - run: |
+          make setup images
+          kind create cluster
+          kind load docker-image dockyard:local dockyard-tools:local
+          .venv/bin/dockyard secrets create k8s/overlays/dev/secrets --development-key
+          kubectl apply -k k8s/overlays/dev
+      # The stage `kubernetes` runs this script too.
+      - run: |
+          kubectl -n dockyard rollout status deployment --timeout=6m
+          kubectl -n dockyard rollout status statefulset --timeout=6m
+          kubectl -n dockyard wait --for=condition=Complete job/seed --timeout=6m
+          kubectl -n dockyard exec deployment/console -- dockyard order place lamp=1 shade=1
+      - if: failure()
+        run: kubectl -n dockyard get pods && kubectl -n dockyard events --types=Warning

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.deploy.compose_helpers import DockerCli, DockerUnavailableError
 
@@ -34,6 +35,12 @@ def readme_commands(containing: str) -> str:
     blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "k8s/README.md").read_text(), re.DOTALL)
     (block,) = (block for block in blocks if containing in block)
     return str(block)
+
+
+def workflow_scripts(job: str) -> list[str]:
+    """Return the scripts of a job of the GitHub workflow, without those that run only after a failure."""
+    steps = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())["jobs"][job]["steps"]
+    return [step["run"] for step in steps if "run" in step and "if" not in step]
 
 
 @pytest.fixture(scope="session")

@@ -24,7 +24,7 @@ from tests.deploy.compose_helpers import (
     has_one_complete_trace,
     repeat_in_background,
 )
-from tests.deploy.conftest import copy_checkout, readme_commands
+from tests.deploy.conftest import copy_checkout, readme_commands, workflow_scripts
 from tests.deploy.external_tools import eventually
 from tests.deploy.helm_chart import NO_HELM
 from tests.deploy.kubernetes_cluster import VERSION, Cluster, Manifest, find_missing_for_node, run_node
@@ -233,8 +233,8 @@ class TestDevOverlay:
     @classmethod
     def cluster(cls, empty_cluster: Cluster, overlay: Path) -> Cluster:
         empty_cluster.kubectl("apply", "-k", overlay)
-        wait_for_rollout(empty_cluster)
-        empty_cluster.kubectl("wait", "--for=condition=Complete", "job/seed", TIMEOUT)
+        _, wait_and_order = workflow_scripts("kind")
+        empty_cluster.run_script(wait_and_order, overlay)
         empty_cluster.kubectl("wait", "--for=condition=Ready", "pod/client", TIMEOUT)
         return empty_cluster
 
@@ -263,6 +263,7 @@ class TestDevOverlay:
 
     def test_the_api_server_accepts_the_prod_overlay_without_warnings(self, cluster: Cluster, k8s: Path) -> None:
         cluster.kubectl("apply", "--dry-run=server", "-k", k8s / "overlays/prod")
+        cluster.kubectl("apply", "--dry-run=server", "-k", k8s / "overlays/prod-audit")
 
     def test_upgrade_and_rollback_under_load(self, cluster: Cluster, overlay: Path) -> None:
         before = pod_settings(cluster)

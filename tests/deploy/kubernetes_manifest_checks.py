@@ -16,7 +16,7 @@ import yaml
 from dockyard.settings import InvalidSettingsError
 from dockyard_cli import System
 from shop.service_names import SERVICE_NAMES
-from tests.deploy.conftest import copy_checkout, create_secrets
+from tests.deploy.conftest import copy_checkout, create_secrets, workflow_scripts
 from tests.deploy.deployed_settings import (
     accepts_host,
     check_development_access,
@@ -67,6 +67,8 @@ MIGRATION_PEAK_MEMORY_MIB = 121
 PEAK_SHARE_MAX = 0.7
 # What the control plane, DNS and network pods of a kind cluster request.
 KIND_SYSTEM_MILLICORES = 950
+# An allowance for the same pods and the node's own processes.
+SYSTEM_MEMORY_MIB = 1024
 # The checkov findings that are accepted, with the reason for each.
 ACCEPTED_FINDINGS = {
     "CKV_K8S_11": "no CPU limits: throttling pauses the event loop during a request, even if the node is idle",
@@ -167,12 +169,24 @@ def app_name(pod: Manifest) -> str:
 
 
 def test_readme_kubernetes_commands_work(tmp_path: Path) -> None:
-    """Check that the README's Kubernetes commands work, without running `make` or applying the manifests."""
+    """Check that the README's Kubernetes commands work, without running `make` or using a cluster."""
     copy_checkout(tmp_path)
-    prepare, make_secrets, apply = quick_start_commands("kubectl")
-    assert prepare == "make setup images"
+    prepare, create, load, make_secrets, apply = quick_start_commands("kubectl")
+    assert (prepare, create) == ("make setup images", "kind create cluster")
     run(*make_secrets.split(), cwd=tmp_path)
-    assert "kind: Deployment" in run(*apply.replace("apply -k", "kustomize").split(), cwd=tmp_path)
+    rendered = run(*apply.replace("apply -k", "kustomize").split(), cwd=tmp_path)
+    assert {*load.removeprefix("kind load docker-image").split()} == {*re.findall(r"image: (\S+:local)", rendered)}
+
+
+@pytest.mark.parametrize(("job", "program"), [("compose", "docker"), ("kind", "kubectl")])
+def test_github_runs_the_deployments_of_the_readme(job: str, program: str) -> None:
+    assert workflow_scripts(job)[0].splitlines() == quick_start_commands(program)
+
+
+@pytest.mark.parametrize("path", ["prod", "chart-prod"], indirect=True)
+def test_the_production_audit_reaches_only_dns_and_postgresql(manifests: Sequence[Manifest]) -> None:
+    audit = [*yaml.safe_load_all(run("kubectl", "kustomize", "k8s/overlays/prod-audit"))]
+    assert {port for _, port in rules([*manifests, *audit], "egress", pod_templates(audit)["audit"])} == {53, 5432}
 
 
 def test_every_service_is_deployed_except_simulators_in_production(path: Path, system: System) -> None:
@@ -228,6 +242,22 @@ def test_a_rollout_in_development_fits_on_two_cpus(manifests: Sequence[Manifest]
     }
     replacements = sum(millicores[name] for name in service_deployments(manifests))
     assert KIND_SYSTEM_MILLICORES + sum(millicores.values()) + replacements <= 2000
+
+
+@pytest.mark.parametrize("path", ["dev", "chart-dev"], indirect=True)
+def test_a_rollout_in_development_fits_in_the_documented_memory(manifests: Sequence[Manifest]) -> None:
+    def to_mib(quantity: str) -> int:
+        return int(quantity[:-2]) * {"Mi": 1, "Gi": 1024}[quantity[-2:]]
+
+    mib = {
+        name: max(to_mib(item["resources"]["requests"]["memory"]) for item in containers(pod))
+        for name, pod in pod_templates(manifests).items()
+    }
+    # The nightly audit can wait until a rollout has ended.
+    mib.pop("audit", None)
+    replacements = sum(mib[name] for name in service_deployments(manifests))
+    (gib,) = re.findall(r"minikube start .*--memory (\d+)g", (ROOT / "k8s/README.md").read_text())
+    assert SYSTEM_MEMORY_MIB + sum(mib.values()) + replacements <= int(gib) * 1024
 
 
 def test_memory_limits_leave_headroom_above_measured_peaks(manifests: Sequence[Manifest]) -> None:
