@@ -168,7 +168,8 @@ class SagaDriver:
             self._append(WokeUp(name))
         else:
             log.info("saga taken over", extra={"saga_id": self._instance.saga_id, "entries": len(self._records)})
-            self._append(TakenOver(name, steps_in_flight(self._plan, self._state)))
+            was_parked = isinstance(self._records[-1].entry, Resumed | Skipped)
+            self._append(TakenOver(name, () if was_parked else steps_in_flight(self._plan, self._state)))
             self._may_have_crashed = True
 
     def _guard(self, step: str) -> AbstractAsyncContextManager[object]:
