@@ -318,6 +318,7 @@ newest-python: $(UV)
 # It shares the servers of the main environment.
 .PHONY: newest-environment
 newest-environment: $(STAMP) newest-python
+	@[ -x $(NEWEST)/bin/python$(NEWEST_VERSION) ] || rm -rf $(NEWEST)
 	@$(MAKE_NEWEST) $(NEWEST)/.uv
 	@mkdir -p $(VENV)/servers && ln -sfn ../servers $(NEWEST)/servers
 	@$(MAKE_NEWEST) $(NEWEST)/.installed

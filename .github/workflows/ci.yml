@@ -36,8 +36,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {os: ubuntu-24.04-arm, command: make test ARGS=tests}
-          - {os: macos-15, command: 'make test ARGS="tests/unit tests/transcripts tests/simulation" && make demo'}
+          - {os: ubuntu-24.04-arm, command: make test WARNINGS= ARGS=tests}
+          - {os: macos-15, command: 'make test WARNINGS= ARGS="tests/unit tests/transcripts tests/simulation" && make demo'}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:
