@@ -10,6 +10,7 @@ import os
 import re
 import secrets
 import stat
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -45,7 +46,8 @@ NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "
 TARGET_FILE = "target.json"
 PEER_SECRETS_FILE = "peer_secrets"
 REDIS_CONFIG_FILE = "redis.conf"
-REDIS_USERS_HEADING = "# The services' users. `dockyard secrets create` replaces everything below this line.\n"
+REDIS_USERS_HEADING = "# The services' users. `dockyard secrets create` replaces the lines from here to their end.\n"
+REDIS_USERS_END = "# The end of the services' users.\n"
 # The public key. The private key is only in the target file.
 DEVELOPMENT_KEY_FILE = "auth_development_key"
 # The certificate and private key of the CA that signs all other certificates.
@@ -60,9 +62,8 @@ DIRECTORY_HINT = "choose another directory"
 # A PostgreSQL identifier that needs no quoting.
 IDENTIFIER_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 REDIS_USER_PATTERN = re.compile(r"[\w.-]+")
-GENERATED_REDIS_USER_PATTERN = re.compile(r"^user \S+ reset on #\w{64} resetchannels\b.*\n", re.MULTILINE)
 # The options of a PostgreSQL URL that secure the connection. Others, such as `sslkey`, may hold the admin's identity.
-TLS_OPTIONS = ("sslmode=", "sslrootcert=", "sslcrl=", "sslnegotiation=", "ssl_min_protocol_", "ssl_max_protocol_")
+TLS_OPTIONS = ("ssl=", "sslmode=", "sslrootcert=", "sslcrl=", "sslnegotiation=", "ssl_min_", "ssl_max_")
 GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -224,25 +225,29 @@ class SecretsDirectory:
 
     def find_services_without_redis_user(self) -> list[str]:
         """Return the services whose Redis URL has no `USER:` of its own, as with a provider's access key."""
-        names = [name for name, service in self._system.services.items() if service.uses_redis]
-        return [name for name in names if self._read_redis_user(name).name == "default"]
+        users = self._read_redis_users()
+        counts = Counter(user.name for user in users.values())
+        return [name for name, user in users.items() if user.name == "default" or counts[user.name] > 1]
 
-    def _read_redis_user(self, service: str) -> RedisUser:
-        url = urlsplit(self._read(service, "redis_url"))
-        return RedisUser(unquote(url.username or "default"), unquote(url.password or ""))
+    def _read_redis_users(self) -> dict[str, RedisUser]:
+        users = {}
+        for name in (name for name, service in self._system.services.items() if service.uses_redis):
+            url = urlsplit(self._read(name, "redis_url"))
+            users[name] = RedisUser(unquote(url.username or "default"), unquote(url.password or ""))
+        return users
 
     def define_redis_users(self, get_rules: Callable[[str, str], str]) -> list[str]:
-        """Return the arguments of `ACL SETUSER` for the user in each service's Redis URL, except the default user.
+        """Return the arguments of `ACL SETUSER` for each service whose Redis URL has a user of its own.
 
         Args:
             get_rules: Returns the ACL rules for a namespace and the name of a service.
         """
         definitions: dict[str, str] = {}
-        for name in (name for name, service in self._system.services.items() if service.uses_redis):
-            user = self._read_redis_user(name)
-            if user.name == "default":
+        skipped = self.find_services_without_redis_user()
+        for name, user in self._read_redis_users().items():
+            if name in skipped:
                 continue
-            if user.name in definitions or not (user.password and REDIS_USER_PATTERN.fullmatch(user.name)):
+            if not (user.password and REDIS_USER_PATTERN.fullmatch(user.name)):
                 raise HostEnvironmentError(
                     f"{self._directory / name / 'redis_url'} needs a user and a password of its own: "
                     f"remove its USER:PASSWORD@, and run `dockyard secrets create {self._directory}`"
@@ -254,12 +259,13 @@ class SecretsDirectory:
         """Bring the users in the Redis configuration up to date, and return its path if it was written."""
         with self._lock():
             path, old = self._directory / REDIS / REDIS_CONFIG_FILE, self._read(REDIS, REDIS_CONFIG_FILE) + "\n"
-            settings, heading, old_users = old.partition(REDIS_USERS_HEADING)
-            if not heading:
-                raise HostEnvironmentError(f"{path} has no heading for the users: delete it to generate a new one")
+            before, heading, rest = old.partition(REDIS_USERS_HEADING)
+            _, end, after = rest.partition(REDIS_USERS_END)
+            if not end:
+                lines = f'"{REDIS_USERS_HEADING.strip()}" and "{REDIS_USERS_END.strip()}"'
+                raise HostEnvironmentError(f"{path} has no place for the users: add the lines {lines}")
             users = "".join(f"user {definition}\n" for definition in self.define_redis_users(get_rules))
-            # Lines that an operator has appended move above the heading.
-            new = settings + GENERATED_REDIS_USER_PATTERN.sub("", old_users) + heading + users
+            new = before + heading + users + end + after
             return [] if new == old else [_write_atomically(path, new)]
 
     def _store_together(self, secrets: Secrets) -> list[Path]:
@@ -444,7 +450,7 @@ def _write_atomically(path: Path, text: str) -> Path:
 
 def _new_redis_config() -> str:
     """Return a Redis configuration whose default user is an administrator, with a password that no service gets."""
-    return f"requirepass {_generate_password()}\n{REDIS_USERS_HEADING}"
+    return f"requirepass {_generate_password()}\n{REDIS_USERS_HEADING}{REDIS_USERS_END}"
 
 
 def _generate_password() -> str:

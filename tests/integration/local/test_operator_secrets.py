@@ -50,8 +50,8 @@ def test_a_redis_login_is_kept_with_a_warning(tmp_path: Path, url: str, capsys: 
     assert "no Redis user is defined for order," in warning
 
 
-def test_database_urls_get_the_tls_options_of_the_admin_url_but_not_its_identity(tmp_path: Path) -> None:
-    tls = "sslmode=verify-full&sslrootcert=/secrets/ca.crt"
+@pytest.mark.parametrize("tls", ["sslmode=verify-full&sslrootcert=/secrets/ca.crt", "ssl=require"])
+def test_database_urls_get_the_tls_options_of_the_admin_url_but_not_its_identity(tmp_path: Path, tls: str) -> None:
     write(tmp_path / "postgres/admin_url", f"postgresql://admin@db/postgres?password=x&{tls}&sslcert=a&sslkey=b")
     create_all(tmp_path)
     urls = [path.read_text() for path in tmp_path.glob("*/database*_url")]
@@ -72,10 +72,10 @@ def test_entries_of_the_target_file_are_kept(tmp_path: Path) -> None:
 def test_lines_appended_to_the_redis_configuration_are_kept(tmp_path: Path) -> None:
     create_all(tmp_path)
     path = tmp_path / "redis/redis.conf"
-    text = path.read_text() + "hz 20\nuser monitor on >key +info\n"
+    text = path.read_text() + f"hz 20\nuser monitor reset on #{'0' * 64} resetchannels +info\n"
     write(path, text)
     create_all(tmp_path)
-    assert sorted(path.read_text().splitlines()) == sorted(text.splitlines())
+    assert path.read_text() == text
 
 
 @pytest.mark.parametrize("name", ["tls/tls.crt", "tls/tls.key", "tls/ca.crt", "auth_development_key"])

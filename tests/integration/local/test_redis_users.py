@@ -13,7 +13,7 @@ from dockyard.errors import StartupError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import published_streams
 from dockyard.network.redis_client import open_redis
-from dockyard_cli.deployment_secrets import SecretsDirectory
+from dockyard_cli.deployment_secrets import REDIS_USERS_END, SecretsDirectory
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import redis_users, state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -60,20 +60,20 @@ def test_the_users_go_below_their_heading_and_keep_the_other_settings(tmp_path: 
     path.chmod(0o644)
     generated = path.read_text()
     path.write_text("hz 20\n")
-    with pytest.raises(HostEnvironmentError, match="has no heading for the users"):
+    with pytest.raises(HostEnvironmentError, match="has no place for the users"):
         secrets.write_redis_users(lambda _namespace, _name: "")
     path.write_text(f"hz 20\n{generated}")
     secrets.write_redis_users(lambda _namespace, _name: "")
-    assert path.read_text().startswith(f"hz 20\n{generated}user ")
+    assert path.read_text().startswith(f"hz 20\n{generated.removesuffix(REDIS_USERS_END)}user ")
 
 
-def test_two_services_cannot_share_a_user(tmp_path: Path) -> None:
+def test_a_user_that_two_services_share_is_reported_and_not_defined(tmp_path: Path) -> None:
     secrets = SecretsDirectory(tmp_path, SHOP)
     secrets.generate("postgres:5432", "redis:6379")
     (tmp_path / "order/redis_url").replace(tmp_path / "cart/redis_url")
     (tmp_path / "order/redis_url").write_text((tmp_path / "cart/redis_url").read_text())
-    with pytest.raises(HostEnvironmentError, match="redis_url needs a user and a password of its own"):
-        secrets.write_redis_users(lambda _namespace, _name: "")
+    assert secrets.find_services_without_redis_user() == ["order", "cart"]
+    assert not any("-order " in user for user in secrets.define_redis_users(lambda _namespace, _name: ""))
 
 
 async def test_users_are_restored_on_an_external_server(tmp_path: Path, start_server: RedisServerStarter) -> None:
