@@ -106,6 +106,8 @@ def select_points(passed: Sequence[CrashPoint], fault: str) -> Iterator[CrashPoi
 async def sweep(system: PlainSystem, run: str, fault: str, part: slice = slice(None)) -> list[str]:
     """Record a run, and repeat it with a fault at each point. Return the trials that reached their points."""
     await (recording := Trial(system, run)).run()
+    if recording.receipt:
+        assert recording.receipt.state == ("completed" if run.endswith("completed") else "compensated")
     reached, violations = [], await system.find_new_violations()
     for point in list(select_points(recording.passed, fault))[part]:
         if ONLY in (description := f"{fault} {run} at {point}"):

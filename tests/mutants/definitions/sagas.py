@@ -329,7 +329,7 @@ MUTANTS = (
     Mutant(
         "an abort does not wait for a pivot in progress",
         "libs/dockyard/saga/decisions.py",
-        " WHERE saga_id = :saga_id FOR UPDATE",
+        " WHERE saga_id = :saga_id FOR NO KEY UPDATE",
         " WHERE saga_id = :saga_id",
         ("tests/integration/coordinator/test_decisions.py::test_abort_waits_for_a_pivot_in_progress_and_loses",),
     ),
