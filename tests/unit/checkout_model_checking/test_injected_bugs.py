@@ -69,19 +69,19 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
             ORCHESTRATED,
             FaultBudget(crashes=1),
             ProtocolOverrides(logs_before_each_step=False),
-            "a confirmed order lost an effect",
+            "a rejected order still has an effect",
         ),
         (
             TCC,
             FaultBudget(crashes=1),
             ProtocolOverrides(logs_before_each_step=False),
-            "a confirmed order lost an effect",
+            "a rejected order still has an effect",
         ),
         (
             TWO_PHASE,
             FaultBudget(crashes=1),
             ProtocolOverrides(logs_before_each_step=False),
-            "a confirmed order lost an effect",
+            "a transaction is still prepared",
         ),
         (
             TCC,
@@ -116,7 +116,7 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
         ),
     ],
     ids=[
-        *_case_ids(("saga", "tcc", "two-phase"), "without-barrier", "without-suspension", "decides-unlogged"),
+        *_case_ids(("saga", "tcc", "two-phase"), "without-barrier", "without-suspension", "continues-unlogged"),
         *_case_ids(("tcc", "two-phase"), "releases-without-query", "confirms-too-early", "cancels-without-logging"),
     ],
 )
