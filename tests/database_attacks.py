@@ -32,7 +32,7 @@ def list_attacks(database: str, tables: dict[str, str]) -> Iterator[str]:
         yield f"SELECT dockyard.run_rebuild_step('prepare', 'x', '{{{table}}}', '{{}}', '')"
         yield f"SELECT dockyard.run_rebuild_step('prepare', 'x', '{{dockyard.inbox}}', '{{{table}}}', '')"
         yield f"CALL dockyard.make_append_only('{table}', '{{{column}}}')"
-    yield "SELECT dockyard.run_rebuild_step('prepare', 'x', '{NULL}', '{}', '')"
+    yield "SELECT dockyard.run_rebuild_step('prepare', 'x', ARRAY[NULL::regclass], '{}', '')"
     yield "INSERT INTO dockyard.dockyard_version VALUES ('v99')"
     yield "SELECT setval('dockyard.events_sequence_seq', 1)"
     yield "SET LOCAL session_replication_role = replica"

@@ -89,10 +89,11 @@ BALANCES_SQL = """
      GROUP BY payment_id, transaction_id
 """
 CAPACITIES_SQL = """
-    SELECT carrier_id, zone, ship_date::text, booked, capacity FROM capacity_days
+    SELECT carrier_id, zone, to_char(ship_date, 'YYYY-MM-DD'), booked, capacity FROM capacity_days
 """
 SHIPMENTS_SQL = """
-    SELECT shipment_id, transaction_id, carrier_id, zone, ship_date::text, status, parcels FROM shipments
+    SELECT shipment_id, transaction_id, carrier_id, zone, to_char(ship_date, 'YYYY-MM-DD'), status, parcels
+      FROM shipments
 """
 CHARGES_SQL = "SELECT charge_id, reference, amount_minor, currency, refunded_minor, status FROM charges"
 CHARGES_BY_PAYMENT_SQL = f"{CHARGES_SQL} WHERE reference = ANY($1)"

@@ -67,4 +67,6 @@ async def status(shipping: RunningService, transaction_id: str) -> str:
 
 async def capacity_by_day(shipping: RunningService) -> list[tuple[Any, ...]]:
     """Return (date, booked parcels, capacity) for each shipping day."""
-    return await shipping.rows("SELECT ship_date::text, booked, capacity FROM capacity_days ORDER BY ship_date")
+    return await shipping.rows(
+        "SELECT to_char(ship_date, 'YYYY-MM-DD'), booked, capacity FROM capacity_days ORDER BY ship_date"
+    )
