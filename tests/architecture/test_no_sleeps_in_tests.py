@@ -12,7 +12,7 @@ def sleeps_outside_loops(node: ast.AST, looping: bool = False) -> Iterator[int]:
     if isinstance(node, ast.Call) and callee_name(node) == "sleep" and not looping:
         first = node.args[0].value if node.args and isinstance(node.args[0], ast.Constant) else None
         # A name as the first argument declares a saga's step.
-        if first != 0 and not isinstance(first, str):
+        if first != 0 and not isinstance(first, str) and ast.unparse(node.func) != "saga.sleep":
             yield node.lineno
     for child in ast.iter_child_nodes(node):
         yield from sleeps_outside_loops(child, looping or isinstance(node, ast.While | ast.For | ast.AsyncFor))

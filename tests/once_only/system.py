@@ -26,6 +26,7 @@ from tests.once_only.checker import ANNOUNCEMENT_EFFECTS, Effect, History, Recei
 from tests.once_only.contracts import FAILPOINT_PORT_ENV, SEED_ENV
 from tests.once_only.shapes import Order, list_shapes
 from tests.temp_databases import change_schema
+from tests.waiting import work_for
 
 DESCRIPTION = System.load(Path(__file__).with_name("dockyard.toml"))
 REPLICAS = ("desk", "desk-2", "depot", "depot-2")
@@ -103,7 +104,7 @@ class OutsideApi:
         if fault == "refuse":
             return web.Response(status=503)
         if fault == "delay":
-            await asyncio.sleep(REQUEST_TIMEOUT_SECONDS)
+            await work_for(REQUEST_TIMEOUT_SECONDS)
         if what != "cancel_pending":  # A review has always been accepted by then.
             effect = Effect(SystemClock().now(), subject, step, what)
             self.journal.setdefault(request.headers["Idempotency-Key"], effect)

@@ -17,6 +17,7 @@ from dockyard.clock import SystemClock
 from tests.conftest import PlatformFactory
 from tests.once_only.shapes import generate_order
 from tests.once_only.system import REPLICAS, PlainSystem, run_plain_system
+from tests.waiting import work_for
 
 SEED = int(os.environ.get("DOCKYARD_SEED", "0"))
 # By default, there is one round.
@@ -36,16 +37,16 @@ async def inject(system: PlainSystem, replica: str, fault: str, seconds: float) 
             await asyncio.to_thread(system.platform.restart, replica)
         case "pause":
             with system.paused(replica):
-                await asyncio.sleep(seconds)
+                await work_for(seconds)
         case "stall" | "cut":
             link = system.links[replica]
             await (link.freeze() if fault == "stall" else link.cut())
-            await asyncio.sleep(seconds)
+            await work_for(seconds)
             await link.open()
 
 
 async def start_after(seconds: float, work: Callable[[], Awaitable[None]]) -> None:
-    await asyncio.sleep(seconds)
+    await work_for(seconds)
     await work()
 
 

@@ -188,7 +188,7 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
         return response
 
     async def _measure(self, attempt: Awaitable[httpx.Response]) -> httpx.Response:
-        """Record an attempt's duration. A rejection, such as a declined card, is `ok`, because the peer works."""
+        """Record an attempt's duration. A rejection, such as the status 422, is `ok`, because the peer works."""
         loop = asyncio.get_running_loop()
         started_at = loop.time()
         try:
