@@ -28,6 +28,10 @@ FORGOTTEN_EVENTS_MAX = 100_000_000
 
 log = get_logger(__name__)
 
+# After a start, the outbox may have old events that the groups have read, and whose offsets the broker has yet to learn
+# again. Their age would cause backpressure, so for this long no lag exceeds the time since the start.
+STARTUP_SECONDS = 15.0
+
 INSERT_MISSING_STREAMS = text(
     """
     INSERT INTO dockyard.outbox_streams (stream)
@@ -166,6 +170,7 @@ class StreamReconciler:
         self._database = database
         self._broker = broker
         self._clock = clock
+        self._started_at = clock.monotonic()
         self.groups_by_stream = groups_by_stream
         self.server_id = ""
         self.last_published: dict[str, int] = {}
@@ -254,6 +259,8 @@ class StreamReconciler:
                 await connection.execute(ASSIGN_NUMBERS, {"limit": NUMBERING_BATCH_SIZE_MAX})
                 params = {"readers": groups, "streams": streams, "numbers": list(offsets.values())}
                 lags = dict(map(tuple, await connection.execute(SELECT_LAG, params)))
+        if (uptime_seconds := self._clock.monotonic() - self._started_at) < STARTUP_SECONDS:
+            lags = {group: min(seconds, uptime_seconds) for group, seconds in lags.items()}
         for group, seconds in lags.items():
             lag_registry.report_lag(f"consumer {group}" if group else "outbox", seconds, self._clock)
 
