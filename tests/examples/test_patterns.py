@@ -13,6 +13,7 @@ from sqlalchemy import Table
 from sqlalchemy.schema import CreateTable
 
 from dockyard import Service
+from dockyard.messaging import reconciliation
 from examples.patterns import (
     backpressure,
     choreography,
@@ -190,7 +191,11 @@ async def test_rate_limiting_gives_each_caller_its_own_quota(run: Run) -> None:
             assert {response.status_code for response in responses} == statuses
 
 
-async def test_backpressure_refuses_orders_until_shipping_has_caught_up(run: Run) -> None:
+async def test_backpressure_refuses_orders_until_shipping_has_caught_up(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reconciliation, "STARTUP_SECONDS", 0)
+
     async def is_accepted() -> bool:
         return (await post(order, {"sku": "lamp"})).is_success
 

@@ -5,6 +5,7 @@ from redis.asyncio import Redis
 
 from dockyard.errors import UnavailableError
 from dockyard.jobs.queue import JobQueue
+from dockyard.messaging import reconciliation
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.telemetry import names
 from dockyard.telemetry.metrics import REGISTRY
@@ -21,7 +22,10 @@ def lag_seconds(component: str) -> float:
     return value
 
 
-async def test_consumer_lag_is_the_age_of_the_oldest_unread_event(harness: MessagingHarness) -> None:
+async def test_consumer_lag_is_the_age_of_the_oldest_unread_event(
+    harness: MessagingHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reconciliation, "STARTUP_SECONDS", 0)
     await harness.send(*numbered_events(3))
     await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
     await harness.deliver(HOTELS_GROUP)
@@ -31,7 +35,10 @@ async def test_consumer_lag_is_the_age_of_the_oldest_unread_event(harness: Messa
     assert lag_seconds("outbox") < HOUR
 
 
-async def test_outbox_lag_is_reported_while_the_broker_is_down(harness: MessagingHarness) -> None:
+async def test_outbox_lag_is_reported_while_the_broker_is_down(
+    harness: MessagingHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reconciliation, "STARTUP_SECONDS", 0)
     await harness.send(*numbered_events(3))
     await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
     unreachable = RedisStreamsBroker(Redis(port=1), NAMESPACE)
@@ -39,6 +46,13 @@ async def test_outbox_lag_is_reported_while_the_broker_is_down(harness: Messagin
         await harness.new_relay(broker=unreachable).step()
     assert lag_seconds("outbox") >= HOUR
     await unreachable.close()
+
+
+async def test_old_events_are_no_lag_while_a_relay_starts(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(3))
+    await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
+    await harness.new_relay().step()
+    assert max(lag_seconds("outbox"), lag_seconds(f"consumer {HOTELS_GROUP}")) < HOUR
 
 
 async def test_deferred_messages_and_dead_letters_are_reported(harness: MessagingHarness) -> None:
