@@ -40,7 +40,6 @@ See docs/coordination.md, and ADRs 2 and 11.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
-from itertools import takewhile
 from typing import Any
 
 import msgspec
@@ -647,9 +646,8 @@ def _compensating_instructions(saga: SagaPlan, state: SagaState) -> tuple[Execut
 def _reached_groups(saga: SagaPlan, state: SagaState) -> tuple[StepGroup, ...]:
     """Return the groups of steps that a compensating saga may have started, and so may have to compensate."""
     assert state.undo is not None, "a compensating saga must have an UndoDecided entry"
-    selected = tuple(takewhile(lambda group: not any(step.selector for step in group), saga.groups()))
     last = next(index for index, group in enumerate(saga.groups()) if saga.step(state.undo.step) in group)
-    return selected[: last + 1]
+    return saga.groups()[: last + 1]
 
 
 def _needs_undo(saga: SagaPlan, step: Step, state: SagaState) -> bool:

@@ -150,10 +150,10 @@ MUTANTS = (
         (WAITING_SIMULATION,),
     ),
     Mutant(
-        "selections: a saga compensates steps that were never selected",
+        "selections: a takeover compensates steps that were never selected",
         "libs/dockyard/saga/state_machine.py",
-        "return selected[: last + 1]",
-        "return saga.groups()[: last + 1]",
+        "if awaits_decision or any(step.selector for step in remaining):",
+        "if awaits_decision:",
         (WAITING_MODEL,),
     ),
     Mutant(
