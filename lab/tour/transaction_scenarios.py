@@ -135,9 +135,12 @@ async def outbox(shop: ShopClient[Any], audience: Audience) -> list[Observation]
     finally:
         await asyncio.to_thread(shop.platform.start, "redis")
     audience.tell("Redis starts again.")
-    # In the control, a later order shows that events flow again.
-    awaited = await shop.place() if shop.is_control else order_id
-    await shop.wait_for_value("the event", lambda: shop.query("shipping", SELECT_SHIPMENT_STATUS, awaited), "released")
+    if shop.is_control:
+        await _wait_until_events_flow(shop)
+    else:
+        await shop.wait_for_value(
+            "the event", lambda: shop.query("shipping", SELECT_SHIPMENT_STATUS, order_id), "released"
+        )
     shipment = await shop.query("shipping", SELECT_SHIPMENT_STATUS, order_id)
     if shipment == "released":
         audience.tell("Shipping receives OrderConfirmed, and releases her parcel.", "good")
@@ -148,3 +151,15 @@ async def outbox(shop: ShopClient[Any], audience: Audience) -> list[Observation]
         guarantee(exactly("events in the outbox during the outage", kept, 2)),
         guarantee(exactly("status of the shipment", shipment, "released")),
     ]
+
+
+async def _wait_until_events_flow(shop: ShopClient[Any]) -> None:
+    """Place an order each second until one is released. The control also loses events while Redis is still starting."""
+    order_ids: list[str] = []
+
+    async def is_any_released() -> bool:
+        order_ids.extend(await shop.place_many(1))
+        await shop.clock.sleep(1)
+        return "released" in [await shop.query("shipping", SELECT_SHIPMENT_STATUS, order_id) for order_id in order_ids]
+
+    await shop.wait("the event of a later order", is_any_released)
