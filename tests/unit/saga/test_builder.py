@@ -310,3 +310,14 @@ def test_invalid_declaration_is_rejected_before_the_service_starts(
 
     with pytest.raises(InvalidSagaDefinitionError, match=message):
         declare_and_register()
+
+
+def test_a_parallel_block_may_have_an_action_between_other_steps_in_every_mode() -> None:
+    saga = Saga("book-trip", input=Trip)
+    with saga.parallel():
+        saga.local(name="first", compensate=False)(confirm_trip)
+        saga.step(ROOM, lambda run: run.input)
+        saga.local(name="last", compensate=False)(confirm_trip)
+
+    variants = saga.as_tcc(), saga.as_tcc(parallel=True), saga.as_two_phase()
+    assert [max(map(len, compile_saga(variant).plan.groups())) for variant in variants] == [3, 3, 1]
