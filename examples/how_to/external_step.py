@@ -20,7 +20,7 @@ issuer = service.http_client("issuer")
 opening = Saga("open-account", input=Application)
 
 
-@opening.external()
+@opening.external(http_client_only=True)
 async def issue_card(call: ExternalCall, run: SagaRun[Application]) -> Card:
     headers = {"Idempotency-Key": call.idempotency_key}
     response = await issuer().post("/cards", json={"holder_id": run.input.holder_id}, headers=headers)
@@ -32,7 +32,7 @@ async def close_card(call: ExternalCall, run: SagaRun[Application], card: Card) 
     (await issuer().put(f"/cards/{card.id}/closure")).raise_for_status()
 
 
-@opening.external(pivot=True)
+@opening.external(pivot=True, http_client_only=True)
 async def activate_card(call: ExternalCall, run: SagaRun[Application]) -> None:
     response = await issuer().put(f"/cards/{run[issue_card].id}/activation", json={"limit": run.input.limit})
     if response.status_code == 422:

@@ -18,7 +18,7 @@ class Estimate(BaseModel):
 service = Service("shipping")
 
 # The breaker opens when half of the last minute's calls have failed, if there were at least 5. After 30 seconds it lets
-# one trial call through, and closes if that succeeds. A 5xx, a timeout or a slow call is a failure, but a 404 is not.
+# one trial call through, and closes if that succeeds. A 5xx or a timeout is a failure, but a 404 is not.
 breaker = BreakerConfig(failure_rate=0.5, calls_min=5, window_seconds=60, open_seconds=30)
 
 # Declare the client once, so that all requests of a process share its breaker. Its URL is in the setting `peers`.

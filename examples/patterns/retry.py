@@ -22,7 +22,7 @@ provider = service.http_client("provider", attempts_max=3, timeout=1)  # Its URL
 
 # The saga retries the whole step, even after a crash. The levels multiply, so keep the client's attempts few.
 # A pivot waits out an outage. Other errors count towards `attempts_max`, and then the saga is parked for an operator.
-@checkout.external(pivot=True, retry=RetryPolicy(attempts_max=8, first_delay_seconds=0.2, delay_seconds_max=30))
+@checkout.external(pivot=True, retry=RetryPolicy(attempts_max=8, delay_seconds_max=30), http_client_only=True)
 async def charge(call: ExternalCall, run: SagaRun[Order]) -> None:
     # A POST that timed out may have charged the card, so the client repeats it only if it has an idempotency key.
     # This key is the same in every attempt at both levels. A new key per attempt could charge twice.

@@ -99,11 +99,11 @@ async def retry(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     for entry in charges:
         tell_attempt(entry, "succeeded", "good")
     gaps = [later["at"] - earlier["at"] for earlier, later in pairwise([*failures, *charges])]
-    # Timers may fire slightly early.
-    too_short = [gap for gap, delay in zip(gaps, DELAYS_SECONDS, strict=False) if gap < 0.9 * delay]
+    # Jitter shortens a delay by up to half, and timers may fire slightly early.
+    too_short = [gap for gap, delay in zip(gaps, DELAYS_SECONDS, strict=False) if gap < 0.45 * delay]
     return [
         at_least("failed attempts in the saga log", len(failures), FAILED_ATTEMPTS),
-        guarantee(exactly("gaps shorter than 0.1, 0.2, 0.4, … s", len(too_short), 0)),
+        guarantee(exactly("gaps shorter than half of 0.1, 0.2, 0.4, … s", len(too_short), 0)),
         exactly("status of the order", status, "confirmed"),
     ]
 

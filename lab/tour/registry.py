@@ -133,7 +133,7 @@ _STOPS = (
         Retrying at once would add load to a dependency just when it has too much.
         With exponential backoff, each delay is twice as long as the one before, up to a limit.
         A brief failure then costs little time, and a long one costs few calls.
-        A saga retries its steps in this way. The HTTP and gRPC clients also add jitter, and share a retry budget.""",
+        A saga retries its steps in this way, with jitter. The HTTP and gRPC clients also share a retry budget.""",
         demonstration="The payment provider refuses six attempts to charge a card, and accepts the next.",
         control="A client retries without a delay.",
         experiment=Scenario(overload_scenarios.retry, "Growing delays outlast a failure with few requests."),
@@ -144,7 +144,7 @@ _STOPS = (
         "circuit-breaker",
         "Circuit breaker",
         """Calls to a dependency that hangs use up the caller's connections, and slow the dependency's recovery.
-        A circuit breaker counts the failed and slow calls, and opens when there are too many.
+        A circuit breaker counts the failed calls, and opens when there are too many.
         While it is open, calls fail at once and do not reach the dependency.
         After a pause it is half-open and admits one trial call, whose outcome closes or reopens it.
         Each process has its own breaker, and a rejection such as a declined card is not a failure.""",

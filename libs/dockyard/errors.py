@@ -177,8 +177,7 @@ class RejectedError(DockyardError):
 
     Attributes:
         is_stored: True if the rejection is stored under the request's idempotency key, which proves that no attempt has
-            taken effect. The framework sets it for actions and local steps. Pass it only in an external step with
-            `idempotent=True`, if the outside system would give this answer to every attempt. Defaults to False.
+            taken effect. The framework sets it, and an application need not.
     """
 
     default_code = "rejected"
@@ -314,8 +313,11 @@ def check_timeout(seconds: float | None) -> None:
 
 def find_error(error: BaseException, error_types: tuple[type[E], ...]) -> E | None:
     """Return `error` or its first nested exception that is one of `error_types`, or None if none matches."""
-    if isinstance(error, error_types):
-        return error
+    return next((item for item in list_errors(error) if isinstance(item, error_types)), None)
+
+
+def list_errors(error: BaseException) -> list[BaseException]:
+    """Return the errors in a possibly nested `ExceptionGroup`, or any other error alone."""
     if isinstance(error, BaseExceptionGroup):
-        return next((found for child in error.exceptions if (found := find_error(child, error_types))), None)
-    return None
+        return [item for child in error.exceptions for item in list_errors(child)]
+    return [error]

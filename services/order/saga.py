@@ -24,10 +24,6 @@ from shop.money import Money
 from shop.payment.v1.payment_pb2 import ChargeCard
 from shop.shipping.v1.shipping_pb2 import BookShipment
 
-# An orchestrated saga holds no locks, so it can wait this long for an unavailable participant. Backpressure limits new
-# orders in the meantime (see `order.admission`).
-OUTAGE_TOLERANCE_SECONDS = 600.0
-
 
 class CheckoutInput(msgspec.Struct, frozen=True):
     """The input of a checkout. The address and `card`, the encrypted card token, are erased when the saga ends."""
@@ -64,7 +60,6 @@ CHECKOUT = Saga(
     "checkout",
     input=CheckoutInput,
     sensitive=["card"],
-    outage_wait_seconds=OUTAGE_TOLERANCE_SECONDS,
     concurrency_max=100_000,  # Admission control and `SAGAS_IN_FLIGHT_MAX` limit the checkouts.
     first_step="place-order",
     group_commit=True,

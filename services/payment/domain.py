@@ -12,7 +12,7 @@ AUTHORISATION_VOIDED = "authorisation-voided"
 CONFIRMATION_DECLINED, CONFIRMATION_CANCELLED = "confirmation-declined", "confirmation-cancelled"
 # The code of a charge that this service voided, because the provider kept failing and had no record of it.
 CHARGE_BLOCKED = "charge-blocked"
-VOIDED_CODES = frozenset({AUTHORISATION_VOIDED, CONFIRMATION_CANCELLED, CHARGE_BLOCKED})
+VOIDED_CODES = frozenset({AUTHORISATION_VOIDED, CONFIRMATION_CANCELLED, CHARGE_BLOCKED, "call-had-no-effect"})
 
 
 class PaymentStatus(StrEnum):

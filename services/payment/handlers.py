@@ -53,7 +53,7 @@ LABELS = ActionLabels(
 )
 
 
-@service.external_action(CHARGE, labels=LABELS, group_commit=True, concurrent_attempts=True)
+@service.external_action(CHARGE, labels=LABELS, group_commit=True, concurrent_attempts=True, http_client_only=True)
 async def charge(call: ExternalCall, request: ChargeCard) -> Charged:
     with _provider_span("charge", call):
         return await _request_charge(call, request, capture=True)

@@ -12,7 +12,13 @@ import msgspec
 
 from dockyard import DockyardError, InDoubtError, RejectedError, UnavailableError
 from dockyard.participant import ManualActionRequiredError
-from dockyard.resilience import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, BreakerConfig, retry_after_seconds
+from dockyard.resilience import (
+    BREAKER_KEY,
+    EARLIER_ATTEMPT_IN_DOUBT,
+    BreakerConfig,
+    HttpNotDeliveredError,
+    retry_after_seconds,
+)
 from payment.domain import AUTHORISATION_VOIDED, CHARGE_BLOCKED, CONFIRMATION_CANCELLED, CONFIRMATION_DECLINED
 from shop.payment.v1.payment_pb2 import Charged
 
@@ -36,7 +42,7 @@ class ProviderFailureKind(Enum):
     DECLINED = auto()
     # This attempt was rejected, but an earlier one may have succeeded.
     REJECTED = auto()
-    # This attempt was not processed, and a later one may succeed.
+    # A later attempt may succeed. Only 429 proves that this one was not processed.
     UNAVAILABLE = auto()
     IN_DOUBT = auto()
 
@@ -297,10 +303,9 @@ def _translate_client_error(error: Exception) -> DockyardError:
     """Convert an HTTP client error to an error whose code names the payment provider as the cause."""
     if not isinstance(error, DockyardError) or error.code == InDoubtError.default_code:
         return InDoubtError(str(error), code=RESPONSE_LOST)
-    error_class = InDoubtError if isinstance(error, InDoubtError) else UnavailableError
-    if error.code == "peer-unreachable":
-        return error_class(error.message, code=PROVIDER_UNREACHABLE, retry_after_seconds=error.retry_after_seconds)
-    return error_class(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)
+    error_class = InDoubtError if isinstance(error, InDoubtError) else HttpNotDeliveredError
+    code = PROVIDER_UNREACHABLE if error.code == "peer-unreachable" else error.code
+    return error_class(error.message, code=code, details=error.details, retry_after_seconds=error.retry_after_seconds)
 
 
 def _charge_path(charge_id: str) -> str:
@@ -342,7 +347,8 @@ def _build_error(reply: _ProviderReply, *, is_retry: bool = False) -> DockyardEr
             return rejection_class(_describe(reply), code=REQUEST_REJECTED)
         case ProviderFailureKind.UNAVAILABLE:
             seconds = min(retry_after_seconds(reply.response) or DEFAULT_RETRY_AFTER_SECONDS, RETRY_AFTER_SECONDS_MAX)
-            error_class = InDoubtError if in_doubt else UnavailableError
+            is_throttled = reply.response.status_code == httpx.codes.TOO_MANY_REQUESTS
+            error_class = HttpNotDeliveredError if is_throttled and not in_doubt else InDoubtError
             return error_class(_describe(reply), code="provider-busy", retry_after_seconds=seconds)
         case ProviderFailureKind.IN_DOUBT:
             return InDoubtError(_describe(reply), code="provider-failed")

@@ -44,8 +44,6 @@ def test_a_saga_in_flight_finishes_on_its_own_version() -> None:
     with server_directory(prefer_memory=True) as directory:
         travel = copy_travel(directory)
         saga = travel / "trips/saga.py"
-        # The saga must wait for the stopped participant, however slow the restarts are.
-        saga.write_text(saga.read_text().replace("input=TripRequest", "input=TripRequest, outage_wait_seconds=600"))
         with run_system(System.load(travel / "dockyard.toml")) as system:
             trips = system.http("trips")
             system.http("hotels", scopes=["staff:hotels"]).put("/hotels/ritz", json={"price": 100, "rooms": 9})

@@ -27,19 +27,18 @@ EFFECT_AFTER_COMMIT = """
 async def notify(tx: Transaction, run: SagaRun[TripRequest]) -> None:
     tx.after_commit((OUTSIDE / f"{run.id} mail").touch)
 """
-# After a crash, the saga may compensate a step whose result it has never logged.
-COMPENSATION_THAT_NEEDS_A_RESULT = """
-@booking.external(idempotent=True)
-async def insure(run: SagaRun[TripRequest]) -> None:
+# After a crash the call is repeated, and its rejection hides the first attempt's effect.
+REJECTION_OF_A_REPEAT = """
+@booking.external()
+async def insure(call, run: SagaRun[TripRequest]) -> None:
     if (policy := OUTSIDE / f"{run.id} policy").exists():
         from dockyard import RejectedError
         raise RejectedError("the trip is already insured")
     policy.touch()
 
 @insure.compensate
-async def withdraw(run: SagaRun[TripRequest]) -> None:
-    if insure in run:
-        (OUTSIDE / f"{run.id} policy").unlink(missing_ok=True)
+async def withdraw(call, run: SagaRun[TripRequest], result: None) -> None:
+    (OUTSIDE / f"{run.id} policy").unlink(missing_ok=True)
 """
 INVARIANT = """
 
@@ -55,7 +54,7 @@ async def outside_effects_happen_once(db: Databases) -> AsyncIterator[Violation]
 BUGS = {
     "call without a key": (CALL_WITHOUT_KEY, "booked", [], "trips trips.call.after 1"),
     "effect after the commit": (EFFECT_AFTER_COMMIT, "booked", [("booked", 0)], r"trips trips.commit.after \d"),
-    "compensation in doubt": (COMPENSATION_THAT_NEEDS_A_RESULT, "rejected", [("rejected", 1)], "insure.do 1"),
+    "compensation in doubt": (REJECTION_OF_A_REPEAT, "rejected", [("rejected", 1)], "insure.do 1"),
 }
 
 

@@ -25,7 +25,10 @@ class Effect(NamedTuple):
 
 
 class StoredSaga(NamedTuple):
-    """A saga in the coordinator's database. `decisions` has the value that each commit has left in its row."""
+    """A saga in the coordinator's database. `decisions` has the value that each commit has left in its row.
+
+    `interrupted` has the steps that were in flight at a takeover, or have failed in doubt without a request to wait.
+    """
 
     id: str
     key: str | None
@@ -34,17 +37,20 @@ class StoredSaga(NamedTuple):
     has_been_pending: list[str]
     decisions: list[str]
     ended_at: datetime | None
+    compensating_at: datetime | None
+    interrupted: list[str]
 
 
 @dataclass
 class Receipt:
-    """The responses that the client of an order has received."""
+    """The responses that the client of an order has received, and whether a fault has hit `depot` meanwhile."""
 
     order: Order
     saga_id: str = ""
     state: str = ""
     cancellation_state: str = ""
     aborts: list[bool] = field(default_factory=list)
+    is_depot_disturbed: bool = False
 
 
 @dataclass
@@ -56,6 +62,7 @@ class History:
     announcements: Sequence[str]
     effects: Sequence[Effect]
     sagas: Mapping[str, StoredSaga]
+    requests: Sequence[tuple[Effect, bool]]
 
 
 def find_violations(history: History) -> Iterator[str]:
@@ -79,6 +86,7 @@ def find_violations(history: History) -> Iterator[str]:
         shape, own = history.shapes[receipt.order.shape], effects[receipt.saga_id]
         saga, cancellation = history.sagas[receipt.saga_id], history.sagas.get(f"{receipt.saga_id}/cancel")
         problems = [*_check_outcome(receipt, saga, own), *_check_end(saga, cancellation, own)]
+        problems += _check_late_calls(receipt, saga, [item for item in history.requests if item[0].id == saga.id])
         for step in shape.steps:
             of_step = [effect for effect in own if effect.step.partition(":")[0] == step]
             problems += [*_check_step(receipt, shape, step, of_step), *_check_hooks(saga, step, of_step)]
@@ -115,6 +123,18 @@ def _check_end(saga: StoredSaga, cancellation: StoredSaga | None, effects: Seque
         ended_at = (cancellation if cancellation and effect.what.endswith("undo") else saga).ended_at
         if ended_at and effect.at > ended_at:
             yield f"{effect.step} {effect.what} took effect after the end"
+
+
+def _check_late_calls(receipt: Receipt, saga: StoredSaga, requests: Sequence[tuple[Effect, bool]]) -> Iterator[str]:
+    """Refuse a step's forward call after the decision to compensate, unless the call was in doubt."""
+    in_doubt = {step.removeprefix("hold-").removeprefix("prepare-") for step in saga.interrupted}
+    for request, is_throttled in requests:
+        may_have_crashed = receipt.is_depot_disturbed and kind_of(request.step) is not Kind.OUTSIDE
+        is_late = request.what in {"do", "try"} and saga.compensating_at and request.at > saga.compensating_at
+        if is_late and request.step not in in_doubt and not may_have_crashed:
+            yield f"{request.step} was called after the decision to compensate, although it was not in doubt"
+        if not is_throttled:
+            in_doubt.add(request.step)
 
 
 def _check_step(receipt: Receipt, shape: Shape, step: str, effects: Sequence[Effect]) -> Iterator[str]:

@@ -22,6 +22,7 @@ INSERT_EFFECT = text("INSERT INTO effects (id, step, what) VALUES (:id, :step, :
 class Work(BaseModel):
     name: str = ""
     is_rejected: bool = False
+    api_fault: str = ""
 
 
 class Announced(BaseModel):
@@ -60,9 +61,10 @@ def accept(work: Work) -> Work:
     return work
 
 
-async def call_outside(client: httpx.AsyncClient, call: ExternalCall, what: str) -> None:
+async def call_outside(client: httpx.AsyncClient, call: ExternalCall, what: str, fault: str = "") -> None:
     headers = {"Idempotency-Key": call.idempotency_key}
-    (await client.post("/effects", json=[call.transaction_id, call.step, what], headers=headers)).raise_for_status()
+    body = [call.transaction_id, call.step, what, fault]
+    (await client.post("/effects", json=body, headers=headers)).raise_for_status()
 
 
 def report_failpoint(name: str) -> None:

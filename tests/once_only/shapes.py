@@ -62,6 +62,8 @@ class Order(BaseModel, frozen=True):
         rejects_repeat: The local pivot rejects a second call, like one that expects a pending order.
         is_direct: Start with `sagas.run`, and not with a command.
         is_cancelled: The client cancels the saga if it completes.
+        api_fault: `throttle` if the outside API answers the steps' calls with 429 until the saga compensates, for which
+            the client aborts it. `fail-once` if it applies each call's first request, and answers it with 503.
     """
 
     shape: str
@@ -71,6 +73,7 @@ class Order(BaseModel, frozen=True):
     rejects_repeat: bool = False
     is_direct: bool = False
     is_cancelled: bool = False
+    api_fault: str = ""
 
 
 FIXED_SHAPES = {
@@ -80,6 +83,7 @@ FIXED_SHAPES = {
     "tcc": Shape("tcc", "store+charge local"),
     "twophase": Shape("twophase", "store charge local"),
 }
+CALL_SHAPES = {"outside": Shape("saga", "outside"), "charge": Shape("saga", "charge")}
 
 
 def kind_of(step: str) -> Kind:
@@ -89,7 +93,7 @@ def kind_of(step: str) -> Kind:
 def list_shapes(seed: str) -> dict[str, Shape]:
     """Return the fixed shapes, and generated ones unless the seed is empty."""
     if not seed:
-        return FIXED_SHAPES
+        return FIXED_SHAPES | CALL_SHAPES
     choices = random.Random(seed)  # noqa: S311
     return FIXED_SHAPES | {f"generated-{number}": _generate_shape(choices) for number in range(GENERATED_COUNT)}
 
@@ -114,10 +118,12 @@ def generate_order(choices: random.Random, shapes: dict[str, Shape]) -> Order:
     name, shape = choices.choice(list(shapes.items()))
     steps = [*shape.steps_before, *shape.pivot.split()]
     rejecting = [step for step in steps if kind_of(step) not in {Kind.WAIT, Kind.SLEEP}]
+    calls_first = not {Kind.OUTSIDE, Kind.CHARGE}.isdisjoint(map(kind_of, shape.steps_before))
     return Order(
         shape=name,
         rejected_at=choices.choice(rejecting) if choices.random() < 0.3 else "",
         rejects_repeat=choices.random() < 0.5,
         is_direct=choices.random() < 0.5,
         is_cancelled=shape.is_cancellable and choices.random() < 0.3,
+        api_fault=choices.choice(["", "", "", "fail-once", "throttle" if calls_first else ""]),
     )

@@ -38,6 +38,8 @@ SHORTER_TIMES = TEST_SETTINGS | {
 WORK_TIMEOUT_SECONDS = 180
 REQUEST_TIMEOUT_SECONDS = 2
 POLL_SECONDS = 0.1
+# Longer than a call's timeout, so that the HTTP client does not retry by itself.
+ASK_TO_WAIT = {"Retry-After": "2"}
 
 # A trigger records what each commit leaves in a saga's row.
 SCHEMA = """
@@ -62,7 +64,13 @@ SELECT_SAGAS = """
            ARRAY(SELECT entry->>'step' FROM dockyard.saga_log
                   WHERE saga_id = sagas.saga_id AND entry->>'type' = 'StepPending'),
            ARRAY(SELECT decision FROM commits WHERE id = saga_id ORDER BY at),
-           (SELECT min(at) FROM commits WHERE id = saga_id AND commits.status = 'ended')
+           (SELECT min(at) FROM commits WHERE id = saga_id AND commits.status = 'ended'),
+           (SELECT min(at) FROM commits WHERE id = saga_id AND commits.status = 'compensating'),
+           ARRAY(SELECT jsonb_array_elements_text(entry->'in_flight') FROM dockyard.saga_log
+                  WHERE saga_id = sagas.saga_id
+                  UNION SELECT entry->>'step' FROM dockyard.saga_log
+                  WHERE saga_id = sagas.saga_id AND entry->>'kind' IN ('no-response', 'in-doubt')
+                    AND entry->>'wait_seconds' = '0.0')
       FROM dockyard.sagas
 """
 SELECT_UNFINISHED = """
@@ -86,10 +94,14 @@ class OutsideApi:
 
     Attributes:
         choose_fault: Returns `refuse`, `fail` (after applying the request), `delay` (before), or "" for none.
+        requests: Every request, and whether its response was 429.
+        is_throttled: Whether a saga whose order asks for 429 still gets it. It has a key from its first request on.
     """
 
     def __init__(self) -> None:
         self.journal: dict[str, Effect] = {}
+        self.requests: list[tuple[Effect, bool]] = []
+        self.is_throttled: dict[str, bool] = {}
         self.choose_fault: Callable[[], str] = str
 
     async def start(self, stack: AsyncExitStack) -> str:
@@ -100,7 +112,12 @@ class OutsideApi:
         return f"http://{HOST}:{runner.addresses[0][1]}"
 
     async def _handle(self, request: web.BaseRequest) -> web.Response:
-        fault, (subject, step, what) = self.choose_fault(), await request.json()
+        fault, (subject, step, what, ordered_fault) = self.choose_fault(), await request.json()
+        is_throttled = ordered_fault == "throttle" and self.is_throttled.setdefault(subject, True)
+        self.requests.append((Effect(SystemClock().now(), subject, step, what), is_throttled))
+        is_new = request.headers["Idempotency-Key"] not in self.journal
+        if is_throttled:
+            return web.Response(status=429, headers=ASK_TO_WAIT)
         if fault == "refuse":
             return web.Response(status=503)
         if fault == "delay":
@@ -108,6 +125,8 @@ class OutsideApi:
         if what != "cancel_pending":  # A review has always been accepted by then.
             effect = Effect(SystemClock().now(), subject, step, what)
             self.journal.setdefault(request.headers["Idempotency-Key"], effect)
+        if ordered_fault == "fail-once" and is_new:
+            return web.Response(status=503, headers=ASK_TO_WAIT)
         return web.Response(status=500 if fault == "fail" else 200)
 
 
@@ -183,6 +202,10 @@ class PlainSystem:
             state, waits = await self._post(replica, f"/status/{saga_id}")
             if state in {"completed", "compensated", "parked"}:
                 return str(state)
+            if state == "compensating":
+                self.outside.is_throttled[saga_id] = False
+            elif self.outside.is_throttled.get(saga_id):
+                await self.abort(receipt, replica)
             for wait in waits:
                 if wait == receipt.order.aborted_at:
                     await self.abort(receipt, replica)
@@ -254,7 +277,7 @@ class PlainSystem:
         """Check the whole history, because a replica may damage an earlier order."""
         effects = [*(Effect(*row) for row in await self._fetch("TABLE all_effects")), *self.outside.journal.values()]
         sagas = {row[0]: StoredSaga(*row) for row in await self._fetch(SELECT_SAGAS)}
-        history = History(self.shapes, self._receipts, self._announcements, effects, sagas)
+        history = History(self.shapes, self._receipts, self._announcements, effects, sagas, self.outside.requests)
         new = [violation for violation in find_violations(history) if violation not in self._reported]
         self._reported.update(new)
         return new

@@ -57,6 +57,8 @@ async def run_round(system: PlainSystem, choices: random.Random) -> None:
     # Without replacement, because the supervisor takes one request to restart at a time.
     faults = choices.sample(["kill", "kill", "restart", "pause", "pause", "stall", "stall", "cut"], 3)
     victims, desks = choices.sample(REPLICAS, choices.randint(1, len(faults))), REPLICAS[:2]
+    for receipt in receipts:
+        receipt.is_depot_disturbed = not set(victims) <= set(desks)
     events = [
         *(partial(system.place, receipt, choices.choice(desks)) for receipt in receipts),
         *(partial(system.announce, choices.choice(desks)) for _ in range(ANNOUNCEMENTS_PER_ROUND)),

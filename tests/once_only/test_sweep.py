@@ -11,7 +11,7 @@ import pytest
 from dockyard.testing.crash_sweep import ANY_LOG_WRITE, LOG_WRITE, CrashPoint, list_points
 from tests.conftest import KILLED, PlatformFactory
 from tests.once_only.contracts import LOSE_RESPONSE
-from tests.once_only.shapes import FIXED_SHAPES, Order
+from tests.once_only.shapes import CALL_SHAPES, FIXED_SHAPES, Order
 from tests.once_only.system import DESCRIPTION, PlainSystem, other_desk, run_plain_system
 
 FAULTS = ("kill", "pause", "abort", "lose")
@@ -30,6 +30,8 @@ RUNS: dict[str, Order | None] = {
         for name, shape in FIXED_SHAPES.items()
         if shape.before
     },
+    "outside-in-doubt-rejected": Order(shape="outside", api_fault="fail-once", rejected_at="local-0", is_direct=True),
+    **{f"{name}-throttled": Order(shape=name, api_fault="throttle", is_direct=True) for name in CALL_SHAPES},
     "background": None,
 }
 # Longer than the leases of a replica, a job and an outside call. After it, the other replica can get no further.
@@ -83,6 +85,8 @@ class Trial:
         return LOSE_RESPONSE if self._fault == "lose" else b""
 
     async def _inject(self, replica: str, work: asyncio.Task[None], group: asyncio.TaskGroup) -> None:
+        if self.receipt and self._fault != "abort":
+            self.receipt.is_depot_disturbed = replica.startswith("depot")
         if self._fault == "kill":
             await self._system.kill(replica)
         elif self._fault == "pause":
@@ -142,3 +146,11 @@ async def test_each_run_survives_a_fault_at_one_point(start_platform: PlatformFa
     async with run_plain_system(start_platform) as system:
         for number, run in enumerate(RUNS):
             await sweep(system, run, FAULTS[number % len(FAULTS)], slice(number + 1, number + 2))
+
+
+@pytest.mark.xdist_group("once-only-sample")
+async def test_a_call_that_only_got_429_is_dropped(start_platform: PlatformFactory) -> None:
+    async with run_plain_system(start_platform) as system:
+        for name in CALL_SHAPES:
+            await Trial(system, f"{name}-throttled").run()
+        assert await system.find_new_violations() == []

@@ -11,7 +11,7 @@ from dockyard.errors import UnavailableError
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from tests.fakes.manual_clock import ManualClock
 
-CONFIG = BreakerConfig()
+CONFIG = BreakerConfig(slow_seconds=3)
 LATENCY_SECONDS = 0.005
 
 

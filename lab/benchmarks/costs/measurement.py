@@ -21,7 +21,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
 from lab.benchmarks.costs.figures import GRPC_CALLS, ROUND_TRIPS, Costs
 from lab.benchmarks.costs.meter import Meter, counting_entry_point, log_statements
-from lab.benchmarks.peers.checkout_steps import COMMAND, DEFAULT, FORMS, IDEMPOTENT, is_rejected
+from lab.benchmarks.peers.checkout_steps import COMMAND, DIRECT, FORMS, is_rejected
 from lab.benchmarks.peers.databases import PREFIX, create_databases
 from lab.benchmarks.peers.engine_launcher import EngineLauncher
 from lab.benchmarks.peers.load_generator import RunningEngine
@@ -34,9 +34,8 @@ from shop.coordination_modes import CoordinationMode
 from shop.service_names import SERVICE_NAMES
 
 SAGA_SUBJECTS = {
-    DEFAULT: "saga, default steps",
-    IDEMPOTENT: "saga, idempotent steps, direct start",
-    COMMAND: "saga, idempotent steps, command start",
+    DIRECT: "saga, direct start",
+    COMMAND: "saga, command start",
 }
 MODES = (CoordinationMode.ORCHESTRATED, CoordinationMode.CHOREOGRAPHED)
 SAGA_COUNT, ORDER_COUNT, IDLE_SECONDS = 30, 10, 12

@@ -16,8 +16,8 @@ import asyncpg
 DATABASES = "PEERS_DATABASES"
 # The environment variable with the form of the saga that the Dockyard service runs.
 FORM = "PEERS_FORM"
-# The default form of an external step; `idempotent=True`; and that with a command in place of a direct start.
-FORMS = DEFAULT, IDEMPOTENT, COMMAND = "default", "idempotent", "command"
+# The saga starts with `sagas.run`, or in a command.
+FORMS = DIRECT, COMMAND = "direct", "command"
 CONFIRMED, REJECTED = "confirmed", "rejected"
 ORDERS_PER_REJECTION = 10
 CONNECTIONS_MAX = 16

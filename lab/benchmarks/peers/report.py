@@ -5,19 +5,15 @@ from itertools import product
 from pathlib import Path
 from statistics import median
 
-from lab.benchmarks.peers.checkout_steps import COMMAND, DEFAULT, IDEMPOTENT
-from lab.charts import BLUE, GREEN, ORANGE, PURPLE, SKY, create_figure, save_figure, set_categories
+from lab.benchmarks.peers.checkout_steps import COMMAND, DIRECT
+from lab.charts import BLUE, GREEN, ORANGE, SKY, create_figure, save_figure, set_categories
 from lab.load.sql_baseline import BaselineResult
 
 CLIENTS = (1, 16, 64)
 RESTATE, DBOS, FASTAPI, NO_ENGINE = "Restate", "DBOS", "FastAPI, no engine", "No engine"
-DOCKYARD_NAMES = {
-    DEFAULT: "Dockyard, default steps",
-    IDEMPOTENT: "Dockyard, idempotent steps, direct start",
-    COMMAND: "Dockyard, idempotent steps, command start",
-}
-COLOURS = dict(zip((*DOCKYARD_NAMES.values(), RESTATE, DBOS), (PURPLE, SKY, BLUE, ORANGE, GREEN), strict=True))
-BAR_WIDTH = 0.17
+DOCKYARD_NAMES = {DIRECT: "Dockyard, direct start", COMMAND: "Dockyard, command start"}
+COLOURS = dict(zip((*DOCKYARD_NAMES.values(), RESTATE, DBOS), (BLUE, SKY, ORANGE, GREEN), strict=True))
+BAR_WIDTH = 0.2
 
 # The result of each round, by engine and number of clients.
 ResultsByEngine = Mapping[str, Mapping[int, Sequence[BaselineResult]]]

@@ -10,9 +10,9 @@ ADR 15.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from dockyard.admin.audit_trail import AuditTrail
+from dockyard.admin.audit_trail import ActiveEffect, AuditTrail
 from dockyard.admin.saga_timeline import FORCE_CLOSED, SagaTarget
 from dockyard.admin.timeline_entries import Trails
 from dockyard.admin.types import OperatorActionType, OperatorRequest
@@ -187,6 +187,18 @@ def _expect(activity: RemoteActivity, *, completes: bool) -> ExpectedEffect:
     return ExpectedEffect(
         activity.action.participant, activity.key, completes != (activity.operation is Operation.UNDO)
     )
+
+
+def add_logged_calls(target: SagaTarget, trail: AuditTrail) -> AuditTrail:
+    """Add to the coordinator's audit trail the effects of the external steps of which only the saga's log knows."""
+    recorded, effects = {event.step for event in trail.events}, list(trail.active_effects)
+    for step in target.saga.plan.steps:
+        if step.is_external and isinstance(step.do, RemoteActivity) and step.do.key not in recorded:
+            if step.name in target.state.results:
+                effects.append(ActiveEffect(f"{step.name} done", step.do.key, final=True))
+            elif target.state.step_state(step.name).in_doubt:
+                effects.append(ActiveEffect(f"{step.name} in progress", step.do.key, final=False))
+    return replace(trail, active_effects=effects)
 
 
 def describe_records(service: str, trail: AuditTrail | DockyardError) -> str:

@@ -419,7 +419,10 @@ class DistributedTransactionAdmin:
             return {}
         participants = participants_of(target.saga) if isinstance(target, SagaTarget) else self._participants
         transaction_id = transaction_id_of(request.transaction_id)
-        return await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
+        trails = dict(await self._fetch_trails(participants, transaction_id, EVIDENCE_CHECK_TIMEOUT_SECONDS))
+        if isinstance(target, SagaTarget) and isinstance(own := trails.get(self._context.name), AuditTrail):
+            trails[self._context.name] = rules.add_logged_calls(target, own)
+        return trails
 
     async def _fetch_trails(self, participants: Sequence[str], transaction_id: str, timeout_seconds: float) -> Trails:
         """Ask the participants concurrently, and return each one's audit trail or error."""

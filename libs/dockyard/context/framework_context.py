@@ -7,8 +7,6 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
 
-from sqlalchemy import TextClause
-
 from dockyard.clock import Clock
 from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
 from dockyard.cluster.lease_store import LeaseStore
@@ -16,10 +14,8 @@ from dockyard.cluster.membership import ClusterMembership
 from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.context.safeguards import Safeguards
 from dockyard.context.service_context import Lifecycle, ServiceContext
-from dockyard.db.connection import Rows, Values
 from dockyard.db.database import Database, DatabaseTimeouts
 from dockyard.network.certificates import get_certificate_store
-from dockyard.process.failpoints import failpoint
 from dockyard.settings import ServiceSettings
 
 T = TypeVar("T")
@@ -82,15 +78,6 @@ class FrameworkContext(ServiceContext):
             self._singletons[factory] = factory(self)
         instance: T = self._singletons[factory]
         return instance
-
-
-async def write_own_rows(context: FrameworkContext, statement: TextClause, values: Values) -> Rows:
-    """Commit one statement on the framework's tables, on the reserved pool. Raises as `open_unit` does."""
-    before_commit, after_commit = commit_failpoints(context.name)
-    failpoint(before_commit)
-    rows = await context.reserved_database.execute_write(statement, values)
-    failpoint(after_commit)
-    return rows
 
 
 @asynccontextmanager

@@ -16,6 +16,7 @@ from dockyard.grpc.server import MESSAGE_BYTES_MAX, keepalive_options
 from dockyard.network.certificates import CertificateStore
 from dockyard.network.urls import GRPC_NO_PROXY
 from dockyard.request.metadata import current_request
+from dockyard.request.sent_requests import begin_request
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import child_span
 
@@ -76,6 +77,7 @@ async def call_unary(
         InDoubtError: If the call failed and the server may have processed it.
         DockyardError: The error that the server returned, as its original class.
     """
+    begin_request()  # An enclosing outside call may now have an effect.
     name = _find_method_name(request.DESCRIPTOR)
     with child_span(name, kind=SpanKind.CLIENT, attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}):
         headers = dict(current_request().headers)

@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 
 from dockyard.db.connection import Connection
 from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, sqlstate
-from dockyard.errors import HandlerTimeoutError, PendingError
+from dockyard.errors import DockyardError, HandlerTimeoutError, PendingError, list_errors
 from dockyard.process.progress import report_progress
 from dockyard.settings import ServiceSettings
 from dockyard.telemetry.logs import get_logger
@@ -150,6 +150,16 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
             return await invocation.function()
     except SystemExit as error:  # It would stop the event loop.
         raise HandlerAbortedError(f"{invocation.name} raised SystemExit") from error
+    except ExceptionGroup as group:
+        # The rollback undoes what the other tasks have written, so an error keeps its meaning in a `TaskGroup`.
+        first, *others = list_errors(group)
+        if (
+            connection is not None
+            and isinstance(first, DockyardError)
+            and all(type(item) is type(first) for item in others)
+        ):
+            raise first from group
+        raise
     except DATABASE_ERRORS as error:
         if sqlstate(error) != STATEMENT_TIMEOUT:
             raise

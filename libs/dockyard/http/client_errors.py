@@ -8,7 +8,11 @@ from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 
 
 class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
-    """An error raised when an HTTP request failed without a response and the server did not process it."""
+    """An error raised when an HTTP request failed without a response and the server did not process it.
+
+    If a function with `http_client_only=True` rewords this error or a 429, it must raise this class. Any other leaves
+    its call in doubt. So does this one if the client has seen a request that may have been processed.
+    """
 
 
 class HttpInDoubtError(InDoubtError, httpx.TransportError):
@@ -23,7 +27,9 @@ def to_http_error(error: DockyardError, *, is_in_doubt: bool) -> DockyardError:
     elif error.code == "peer-unreachable" and not is_in_doubt:
         httpx_class = httpx.ConnectError
     error_class = _get_error_class(is_in_doubt, httpx_class)
-    return error_class(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)
+    return error_class(
+        error.message, code=error.code, details=error.details, retry_after_seconds=error.retry_after_seconds
+    )
 
 
 @cache

@@ -157,7 +157,7 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "rejected": ProblemType("The request violates a business rule.", DO_NOT_RETRY),
     "request-in-progress": ProblemType("The same request is still being processed.", RETRY_SAME_KEY, CHECK_OUTCOME),
     "call-had-no-effect": ProblemType(
-        "An operator found that the call to an outside system had no effect.", DO_NOT_RETRY
+        "The call to an outside system was dropped unprocessed, or an operator found no effect.", DO_NOT_RETRY
     ),
     "call-in-flight": ProblemType("An attempt of the call to an outside system has not ended yet.", RELOAD_STATE),
     "saga-ended": ProblemType("The saga of an external step has ended, so its call is not repeated.", DO_NOT_RETRY),

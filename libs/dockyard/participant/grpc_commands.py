@@ -86,16 +86,10 @@ CommandExecutor = Callable[[participant_pb2.Command], Awaitable[bytes]]
 
 
 class ActionDispatcher:
-    """The `CommandExecutor` of a service, which converts each protobuf command to an `ActionCommand` and runs it.
+    """The `CommandExecutor` of a service, which converts each protobuf command to an `ActionCommand` and runs it."""
 
-    Args:
-        runtime: The service's actions.
-        is_local: True if the commands come from the service's own sagas, and not from the network.
-    """
-
-    def __init__(self, runtime: ParticipantRuntime, *, is_local: bool = False) -> None:
+    def __init__(self, runtime: ParticipantRuntime) -> None:
         self._runtime = runtime
-        self._is_local = is_local
         self._logged: set[tuple[int, str]] = set()
         self._late_timeouts: dict[BarrierKey, str] = {}
 
@@ -142,8 +136,7 @@ class ActionDispatcher:
         with self._logging_once(logging.WARNING, message.action):
             action = self._runtime.get_action(message.action)
             request = decode_request(action, message) if operation is Operation.DO else None
-        if not self._is_local:
-            self._runtime.require_public(message.action)
+        self._runtime.require_public(message.action)
         if message.needs_compensation:
             with self._logging_once(logging.ERROR, message.action):
                 self._runtime.require_compensation(message.action)

@@ -11,6 +11,7 @@ See docs/patterns/circuit-breaker.md.
 """
 
 import asyncio
+import math
 import sys
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
@@ -25,7 +26,7 @@ from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
 
 from dockyard.clock import Clock, SystemClock
 from dockyard.errors import DockyardError, OverloadedError, UnavailableError
-from dockyard.resilience.failure_classification import as_failure
+from dockyard.resilience.failure_classification import PASSED_ON, as_failure, requested_wait_seconds
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 
@@ -37,8 +38,8 @@ log = get_logger(__name__)
 class CircuitBreaker:
     """A circuit breaker that fails calls to one dependency fast after too many of them have failed.
 
-    Transient errors (see `as_failure`) and slow calls count as failures. Rejections, including "too many requests",
-    count as successes.
+    Transient errors (see `as_failure`) count as failures. Rejections, including "too many requests", count as
+    successes. If a failure has asked for a wait, as with `Retry-After`, the open breaker's error asks for the rest.
 
     Args:
         peer: The dependency's name in errors and metrics.
@@ -53,6 +54,7 @@ class CircuitBreaker:
         self._window = _CallOutcomeWindow(self._config)
         self._listener = _BreakerStateListener(peer, self._clock, self._window)
         self._trial_running = False
+        self._asked_to_wait_until = -math.inf
         self._circuit = pybreaker.CircuitBreaker(
             fail_max=sys.maxsize,  # The window opens the breaker,
             reset_timeout=timedelta(days=365).total_seconds(),  # and `state` ends the open period.
@@ -104,8 +106,12 @@ class CircuitBreaker:
             raise self._open_error() from None
         except BaseException as error:
             healthy = _is_healthy(error, self._clock.monotonic() - started_at)
+            if healthy is False and (seconds := requested_wait_seconds(error)):
+                self._asked_to_wait_until = self._clock.monotonic() + seconds
             raise
         finally:
+            if healthy and self._circuit.current_state == STATE_CLOSED:
+                self._asked_to_wait_until = -math.inf
             if is_trial:
                 self._end_trial(healthy)
             elif healthy is not None:
@@ -125,10 +131,12 @@ class CircuitBreaker:
         return self._listener.opened_at + self._config.open_seconds - self._clock.monotonic()
 
     def _open_error(self) -> UnavailableError:
-        remaining_seconds = self._open_seconds_left()
+        asked_seconds = self._asked_to_wait_until - self._clock.monotonic()
+        remaining_seconds = max(self._open_seconds_left(), asked_seconds)
         return UnavailableError(
             f"the circuit breaker for {self._peer} is open; retry later",
             code="breaker-open",
+            details={PASSED_ON: self._peer} if asked_seconds > 0 else {},
             retry_after_seconds=remaining_seconds if remaining_seconds > 0 else self._config.open_seconds,
         )
 
@@ -142,7 +150,7 @@ class BreakerConfig:
         calls_min: The breaker stays closed while the window has fewer calls.
         calls_max: The window keeps at most this many of the latest calls.
         window_seconds: Older calls leave the window.
-        slow_seconds: A call that succeeds after more than this counts as failed.
+        slow_seconds: A call that succeeds after more than this counts as failed. By default, only a timeout does.
         open_seconds: How long the breaker rejects calls before it admits a trial.
     """
 
@@ -150,7 +158,7 @@ class BreakerConfig:
     calls_min: int = 5
     calls_max: int = 100
     window_seconds: float = 10.0
-    slow_seconds: float = 3.0
+    slow_seconds: float = math.inf
     open_seconds: float = 1.0
 
 

@@ -13,17 +13,20 @@ from dockyard.errors import (
     RateLimitedError,
     UnavailableError,
 )
+from dockyard.http.client_errors import HttpNotDeliveredError as HttpNotDeliveredError  # noqa: PLC0414  (exported)
 
 EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 """The name of a response extension that is True if the server may have processed an earlier attempt of the request."""
 
-# Statuses by which a server says that it did not process the request. Every other 5xx leaves the outcome in doubt.
-NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: OverloadedError, 503: UnavailableError}
+# The statuses that report an outage. A proxy may send them after it has forwarded the request, so they are in doubt.
+OUTAGE_STATUSES = frozenset({408, 425, 503})
+PEER_UNAVAILABLE = "peer-unavailable"
 FILE_ERRORS = (FileNotFoundError, FileExistsError, IsADirectoryError, NotADirectoryError, PermissionError)
 # A longer request to wait is shortened to this.
 RETRY_AFTER_SECONDS_MAX = 3600.0
-# The codes whose retry-after hint is the caller's own guess.
+# The codes whose retry-after hint is the caller's own guess, unless the error's details have `PASSED_ON`.
 GUESSED_HINTS = frozenset({"breaker-open", "request-in-progress"})
+PASSED_ON = "retry-after-from"
 CALL_FAILED = "call-failed"
 
 
@@ -63,7 +66,7 @@ def requested_wait_seconds(error: BaseException) -> float:
     That is a 429, a `Retry-After`, or an error whose `retry_after_seconds` is above the default.
     """
     failure = as_transient(error, uses_sockets=True)
-    if failure is None or failure.code in GUESSED_HINTS:
+    if failure is None or (failure.code in GUESSED_HINTS and PASSED_ON not in failure.details):
         return 0.0
     seconds = failure.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
     is_requested = failure.code == RateLimitedError.default_code or seconds > DEFAULT_RETRY_AFTER_SECONDS
@@ -83,7 +86,8 @@ def to_outage(error: Exception, *, uses_sockets: bool = True) -> InDoubtError | 
     if (failure := as_transient(error, uses_sockets=uses_sockets)) is None:
         return None
     # A retry delay shows the caller that the dependency is down. Without one, only this call may be failing.
-    delay = DEFAULT_RETRY_AFTER_SECONDS if isinstance(failure, UnavailableError) else None
+    is_down = isinstance(failure, UnavailableError) or failure.code == PEER_UNAVAILABLE
+    delay = DEFAULT_RETRY_AFTER_SECONDS if is_down else None
     return InDoubtError(describe_without_text(error), code=CALL_FAILED, retry_after_seconds=delay)
 
 
@@ -95,15 +99,17 @@ def describe_without_text(error: Exception) -> str:
 
 
 def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:
-    """Return the retryable error for an HTTP response with status 408, 425, 429 or 5xx, or None for any other."""
-    error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
-    if error_type is None:
+    """Return the retryable error for the status 408, 425, 429 or 5xx, or None. Only 429 had certainly no effect."""
+    status = response.status_code
+    is_throttled = status == httpx.codes.TOO_MANY_REQUESTS
+    if not (is_throttled or status in OUTAGE_STATUSES or response.is_server_error):
         return None
-    if response.extensions.get(EARLIER_ATTEMPT_IN_DOUBT):
-        error_type = InDoubtError
-    seconds = retry_after_seconds(response)
-    code = RateLimitedError.default_code if seconds or response.status_code == httpx.codes.TOO_MANY_REQUESTS else ""
-    return error_type(f"the server responded with {response.status_code}", code=code, retry_after_seconds=seconds)
+    seconds, code = retry_after_seconds(response), PEER_UNAVAILABLE if status in OUTAGE_STATUSES else ""
+    if seconds or is_throttled:
+        code = RateLimitedError.default_code
+    had_no_effect = is_throttled and not response.extensions.get(EARLIER_ATTEMPT_IN_DOUBT)
+    error_type = OverloadedError if had_no_effect else InDoubtError
+    return error_type(f"the server responded with {status}", code=code, retry_after_seconds=seconds)
 
 
 def retry_after_seconds(response: httpx.Response) -> float | None:

@@ -10,7 +10,7 @@ Example:
 
 import asyncio
 import ssl
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from http.cookiejar import CookieJar
@@ -25,6 +25,7 @@ from dockyard.http.client_errors import to_http_error
 from dockyard.http.connection_pool import HttpClientConnectionPool, get_attempt_seconds
 from dockyard.network.http_responses import ACCEPTED_ENCODINGS, UNSUPPORTED_ENCODINGS
 from dockyard.network.urls import proxy_for
+from dockyard.request.sent_requests import begin_request
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.failure_classification import EARLIER_ATTEMPT_IN_DOUBT, response_failure
 from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
@@ -49,9 +50,6 @@ class _Call:
     is_streamed: bool
     seconds_left: float
     is_in_doubt: bool = False
-
-    def mark_in_doubt(self) -> None:
-        self.is_in_doubt = True
 
 
 class ResilientHttpClient(httpx.AsyncClient):
@@ -166,7 +164,7 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
         async def attempt() -> httpx.Response:
             nonlocal response, was_in_doubt
             response, was_in_doubt = None, call.is_in_doubt
-            response = await self._pool.send(request, call.mark_in_doubt, is_streamed)
+            response = await self._send_once(request, call, is_streamed)
             failure = response_failure(response)
             is_processed = response.status_code in PROCESSED_REDIRECT_STATUSES and request.method not in SAFE_METHODS
             call.is_in_doubt = was_in_doubt or is_processed or isinstance(failure, InDoubtError)
@@ -185,6 +183,26 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
             if response is None:
                 raise
         response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = was_in_doubt
+        return response
+
+    async def _send_once(
+        self, request: httpx.Request, call: _Call, is_streamed: Callable[[httpx.Response], bool]
+    ) -> httpx.Response:
+        """Send a request, and tell an enclosing outside call whether the server may have processed it."""
+        report_not_processed, is_sent = begin_request(), False
+
+        def on_sending() -> None:
+            nonlocal is_sent
+            is_sent = call.is_in_doubt = True
+
+        try:
+            response = await self._pool.send(request, on_sending, is_streamed)
+        except BaseException:
+            if not is_sent:
+                report_not_processed()
+            raise
+        if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+            report_not_processed()
         return response
 
     async def _measure(self, attempt: Awaitable[httpx.Response]) -> httpx.Response:

@@ -16,6 +16,7 @@ from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError, get_retry_after
 from dockyard.payloads import to_safe_text
 from dockyard.request.metadata import FailedAttempt, current_request, report_failed_attempt, use_request_metadata
+from dockyard.request.sent_requests import should_leave_wait_to_saga
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import record_error
@@ -85,6 +86,8 @@ def _is_retryable(error: BaseException, idempotent: bool) -> bool:
     # An open breaker must fail fast, and an unusable response would only be repeated.
     if failure is None or failure.code in ("breaker-open", "unusable-response"):
         return False
+    if failure.retry_after_seconds and should_leave_wait_to_saga():
+        return False
     return idempotent or isinstance(error, UnavailableError)
 
 
@@ -139,7 +142,9 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
     except UnavailableError as error:
         if not in_doubt:
             raise
-        raise InDoubtError(error.message, code=error.code, retry_after_seconds=get_retry_after(error)) from error
+        raise InDoubtError(
+            error.message, code=error.code, details=error.details, retry_after_seconds=get_retry_after(error)
+        ) from error
     raise AssertionError("tenacity ends with a result or an error")
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from types import NoneType
-from typing import Any, Generic, Literal, Self, TypeVar, get_type_hints, overload
+from typing import Any, Generic, Self, TypeVar, get_type_hints, overload
 
 from dockyard.errors import WAIT_MAX, check_timedelta
 from dockyard.execution_mode import ExecutionMode
@@ -24,10 +24,10 @@ from dockyard.saga.definition import (
     CONCURRENCY_MAX,
     DURATION_SECONDS_MAX,
     NOTHING_TO_UNDO,
+    OUTAGE_WAIT_SECONDS,
     TIMEOUT_SECONDS,
     Condition,
     Decision,
-    IdempotentActivity,
     InvalidSagaDefinitionError,
     Items,
     LocalActivity,
@@ -51,7 +51,6 @@ LocalFunction = Callable[[Transaction, SagaRun[InputT]], Awaitable[ResultT]]
 LocalCompensation = Callable[[Transaction, SagaRun[InputT], ResultT], Awaitable[None]]
 ExternalFunction = Callable[[ExternalCall, SagaRun[InputT]], Awaitable[ResultT]]
 ExternalCompensation = Callable[[ExternalCall, SagaRun[InputT], ResultT], Awaitable[None]]
-IdempotentFunction = Callable[[SagaRun[InputT]], Awaitable[ResultT]]
 PrefetchFunction = Callable[[Transaction, Sequence[SagaRun[InputT]]], Awaitable[ResultT]]
 ConditionFunction = Callable[[SagaRun[InputT]], object]
 TimeoutFunction = Callable[[SagaRun[InputT]], timedelta | datetime]
@@ -59,7 +58,7 @@ PendingFunction = Callable[[Transaction, SagaRun[InputT], PendingStep], Awaitabl
 LocalDecorator = Callable[[LocalFunction[InputT, None]], LocalFunction[InputT, None]]
 
 # Before the pivot, compensating is cheap and other sagas may be waiting for the same resources. The attempts
-# last about 20 seconds if a participant is down, and 100 if each one times out.
+# last about 15 seconds if they fail at once, and 85 if each one times out.
 SHORT_RETRY = RetryPolicy(attempts_max=14, first_delay_seconds=0.1, delay_seconds_max=2.0)
 # For steps that must succeed. A reachable participant may fail for more than a minute before the saga is parked.
 LONG_RETRY = RetryPolicy(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)
@@ -110,7 +109,7 @@ class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
 
     def compensate(self, function: ExternalCompensation[InputT, ResultT]) -> ExternalCompensation[InputT, ResultT]:
         """Declare the compensation `(call, run, result)`. It runs at least once, and only if the step has returned."""
-        _check_external(function, "call", "run", "result")
+        check_handler(function, "call", "run", "result")
         assert isinstance(self._step.do, RemoteActivity)
         undo = replace(self._step.do, operation=Operation.UNDO, build_request=None, function=function)
         self._declaration.add_compensation(self.name, undo)
@@ -132,25 +131,6 @@ class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
         """
         check_handler(function, "call", "run")
         self._declaration.add_cancel_pending(self.name, function)
-        return function
-
-
-class IdempotentStep(SagaStep[ResultT], Generic[InputT, ResultT]):
-    """An external step with `idempotent=True`, of which nothing is stored but the saga log. See `Saga.external`."""
-
-    def __init__(self, declaration: Declaration, step: Step, function: IdempotentFunction[InputT, ResultT]) -> None:
-        super().__init__(step)
-        self._declaration = declaration
-        self._function = function
-
-    async def __call__(self, run: SagaRun[InputT]) -> ResultT:
-        """Call the step's function directly, as a unit test does."""
-        return await self._function(run)
-
-    def compensate(self, function: IdempotentFunction[InputT, None]) -> IdempotentFunction[InputT, None]:
-        """Declare the compensation `(run)`. It may run more than once, and also if the step never took effect."""
-        check_handler(function, "run")
-        self._declaration.add_compensation(self.name, IdempotentActivity(function))
         return function
 
 
@@ -208,11 +188,13 @@ class Saga(Generic[InputT]):
         retry: The default retry policy before the pivot: 14 attempts, up to 2 seconds apart.
         completion_retry: The default retry policy of the pivot and later steps, and the policy of compensations: 60
             attempts, up to 2 seconds apart. Attempts during a participant's outage are not counted.
-        outage_wait_seconds: How long after its start the saga waits for an unreachable participant before the pivot,
-            beyond the retry limit. It does not apply to the TCC and two-phase variants, which hold resources.
+        outage_wait_seconds: How long after its first failure a step before the pivot waits for an unreachable
+            participant or outside system, beyond the retry limit. Defaults to ten minutes. It does not apply to the TCC
+            and two-phase variants, which hold resources.
         concurrency_max: The number of instances that each replica runs at once, so three replicas run three times as
             many. The others are rows that wait for their turn. One that sleeps or waits for a signal does not count,
-            and one that has a hold or must compensate does not wait. Defaults to 100.
+            but one that waits to retry a step does. One that has a hold or must compensate does not wait for a turn.
+            Defaults to 100.
         one_per_key: Instances with the same `business_key` take turns, in the order of their start, across all
             replicas, versions and variants. One that waits or is parked keeps its turn. One whose id extends the
             holder's, as `ID/cancel` does, shares it, and an aborted one needs none. Other sagas are not affected.
@@ -234,7 +216,7 @@ class Saga(Generic[InputT]):
         sensitive: Collection[str] = (),
         retry: RetryPolicy = SHORT_RETRY,
         completion_retry: RetryPolicy = LONG_RETRY,
-        outage_wait_seconds: float = 0.0,
+        outage_wait_seconds: float = OUTAGE_WAIT_SECONDS,
         concurrency_max: int | None = None,
         one_per_key: bool = False,
         first_step: str = "start",
@@ -505,37 +487,6 @@ class Saga(Generic[InputT]):
 
         return declare
 
-    @overload
-    def external(
-        self,
-        *,
-        name: str = "",
-        pivot: bool = False,
-        compensate: bool = True,
-        when: ConditionFunction[InputT] | None = None,
-        retry: RetryPolicy | None = None,
-        timeout_seconds: float = TIMEOUT_SECONDS,
-        key_lifetime: timedelta | None = KEY_LIFETIME,
-        idempotent: Literal[False] = False,
-        continue_if_rejected: bool = False,
-        since: int = 1,
-        until: int | None = None,
-    ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]: ...
-    @overload
-    def external(
-        self,
-        *,
-        name: str = "",
-        pivot: bool = False,
-        compensate: bool = True,
-        when: ConditionFunction[InputT] | None = None,
-        retry: RetryPolicy | None = None,
-        timeout_seconds: float = TIMEOUT_SECONDS,
-        idempotent: Literal[True],
-        continue_if_rejected: bool = False,
-        since: int = 1,
-        until: int | None = None,
-    ) -> Callable[[IdempotentFunction[InputT, ResultT]], IdempotentStep[InputT, ResultT]]: ...
     def external(  # noqa: PLR0913  (independent keyword-only options)
         self,
         *,
@@ -546,18 +497,18 @@ class Saga(Generic[InputT]):
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
         key_lifetime: timedelta | None = KEY_LIFETIME,
-        idempotent: bool = False,
+        http_client_only: bool = False,
         continue_if_rejected: bool = False,
         since: int = 1,
         until: int | None = None,
-    ) -> Callable[[Any], SagaStep[Any]]:
+    ) -> Callable[[ExternalFunction[InputT, ResultT]], ExternalStep[InputT, ResultT]]:
         """Return a decorator that adds a step `(call, run) -> result` that calls an outside system.
 
-        The step is an external action of the coordinator's service: see `ExternalActionHandler`. Its function runs
-        without a transaction, and is repeated until it returns or raises `RejectedError`. Send `call.idempotency_key`,
-        so that the outside system recognises a repeated call. Reject only if no attempt can have had an effect.
+        The function runs without a transaction, and is repeated until it returns or raises `RejectedError`. Send
+        `call.idempotency_key`, so that the outside system recognises a repeated call. Reject only if no attempt can
+        have had an effect. The step has the guarantees of an `ExternalActionHandler`.
 
-        The outcome is stored before the next step. Before the pivot, declare the compensation with `@step.compensate`.
+        The outcome is logged before the next step. Before the pivot, declare the compensation with `@step.compensate`.
         If the outcome is unknown when the saga compensates, the call is repeated first, so the compensation always gets
         the result. A call that keeps failing is parked as a dead letter.
 
@@ -570,27 +521,19 @@ class Saga(Generic[InputT]):
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The deadline of each call of the function or its compensation.
             key_lifetime: How long the outside system remembers a key. See `Service.external_action`. Defaults to a day.
-            idempotent: Save the step's three commits, for a call that is idempotent by its nature, such as a lookup.
-                The function and its compensation then take only `(run)`. After a crash, a step that was in flight runs
-                again, and an attempt that timed out may overlap its compensation. If a step without a compensation is
-                rejected after an attempt in doubt, it is retried and then parked, unless the error has
-                `is_stored=True`. It is repeated at any age, so it must not rely on a key that expires.
-            continue_if_rejected: Treat a rejection as a result. With `idempotent=True`, it needs `is_stored=True`.
+            http_client_only: Pass True if the function acts only through clients from `Service.http_client`. If all of
+                its requests were unsent or got 429, a failing saga then neither repeats nor compensates the step.
+            continue_if_rejected: Treat a rejection as a result. See `step`.
             since: The first version of the saga that has this step. See `step`.
             until: The last one.
         """
-        if idempotent and key_lifetime not in {KEY_LIFETIME, None}:
-            raise self._error("a step with `idempotent=True` is repeated at any age: remove that to use `key_lifetime`")
 
-        def declare(function: Any) -> SagaStep[Any]:
-            kind = self._next_kind(pivot=pivot)
-            if idempotent:
-                step = _idempotent_step(function, name, kind, timeout_seconds)
-            else:
-                step = replace(self._external_step(function, name, kind, timeout_seconds), key_lifetime=key_lifetime)
+        def declare(function: ExternalFunction[InputT, ResultT]) -> ExternalStep[InputT, ResultT]:
+            step = self._external_step(function, name, self._next_kind(pivot=pivot), timeout_seconds)
+            step = replace(step, key_lifetime=key_lifetime, http_client_only=http_client_only)
             step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
             step = self._add(step, retry, compensate=compensate, when=when)
-            return (IdempotentStep if idempotent else ExternalStep)(self._declaration, step, function)
+            return ExternalStep(self._declaration, step, function)
 
         return declare
 
@@ -760,7 +703,7 @@ class Saga(Generic[InputT]):
     def _external_step(
         self, function: ExternalFunction[InputT, Any], name: str, kind: StepKind, timeout_seconds: float
     ) -> Step:
-        _check_external(function, "call", "run")
+        check_handler(function, "call", "run")
         name, codec = name or _step_name_of(function), _result_codec_of(function)
         if not NAME_PATTERN.fullmatch(name) or len(name) > DECLARED_NAME_LENGTH_MAX:
             raise self._error(f"{name}: pass a `name` of at most {DECLARED_NAME_LENGTH_MAX} letters, digits, - and _")
@@ -878,28 +821,6 @@ def _local_step(function: LocalFunction[Any, Any], name: str, kind: StepKind, ti
         must_succeed=kind is StepKind.RETRIABLE,
     )
     return Step(activity.key, activity, kind=kind, result_codec=codec)
-
-
-def _check_external(function: Callable[..., Any], *parameter_names: str) -> None:
-    try:
-        check_handler(function, *parameter_names)
-    except TypeError as error:
-        raise TypeError(
-            f"{error}. If the call is idempotent by its nature, pass `idempotent=True` to `external`, and take only"
-            " `run`"
-        ) from None
-
-
-def _idempotent_step(function: IdempotentFunction[Any, Any], name: str, kind: StepKind, timeout_seconds: float) -> Step:
-    check_handler(function, "run")
-    codec = _result_codec_of(function)
-
-    async def handler(run: SagaRun[Any]) -> Any:
-        return codec.to_json(await function(run))
-
-    return Step(
-        name or _step_name_of(function), IdempotentActivity(handler, timeout_seconds), kind=kind, result_codec=codec
-    )
 
 
 def _step_name_of(function: Callable[..., Any]) -> str:

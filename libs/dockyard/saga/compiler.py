@@ -12,6 +12,7 @@ Every plan has exactly one pivot, which is the decision. See docs/patterns/tcc.m
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -121,7 +122,9 @@ def compile_variant(declaration: Declaration, variant: Variant, coordinator: str
     check_waits(declaration, variant)
     arranged = _arrange_steps(declaration, variant)
     steps = tuple(_with_saga_options(step, declaration, variant.version, coordinator) for step in arranged)
-    holding_seconds = variant.hold_timeout.total_seconds() / 2 or HOLDING_QUEUE_WAIT_SECONDS
+    hold_seconds = variant.hold_timeout.total_seconds() or 2 * HOLDING_QUEUE_WAIT_SECONDS
+    if variant.mode is ExecutionMode.IMMEDIATE:
+        hold_seconds = math.inf
     plan = SagaPlan(
         variant.name,
         steps,
@@ -130,8 +133,9 @@ def compile_variant(declaration: Declaration, variant: Variant, coordinator: str
         variant.outage_wait_seconds,
         variant.mode,
         declaration.input_codec,
-        QUEUE_WAIT_SECONDS if variant.mode is ExecutionMode.IMMEDIATE else min(holding_seconds, QUEUE_WAIT_SECONDS),
+        min(hold_seconds / 2, QUEUE_WAIT_SECONDS),
         next((step.name for step in steps[1:] if step.is_log_only), ""),
+        hold_seconds,
     )
     return CompiledSaga(plan, declaration)
 

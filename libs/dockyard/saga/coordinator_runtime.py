@@ -30,8 +30,9 @@ from dockyard.saga import decisions, waits
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Decision
 from dockyard.saga.direct_start import DirectStarter
+from dockyard.saga.external_steps import ExternalStepRunner
 from dockyard.saga.isolation_detector import IsolationDetector
-from dockyard.saga.local_steps import IdempotentStepRunner, LocalStepRunner
+from dockyard.saga.local_steps import LocalStepRunner
 from dockyard.saga.log import (
     ENDED,
     PARKED,
@@ -184,6 +185,7 @@ class CoordinatorRuntime:
         clients = [context.grpc_client(name) for name in self.participants if name != context.name]
         self.isolation = IsolationDetector(clients, context.membership, context.cluster_database, context.clock)
         self._undecodable_definitions: set[tuple[str, int]] = set()
+        self.external_steps = ExternalStepRunner(context, self.load)
         local_steps = LocalStepRunner(context)
         self._watcher = Watcher(
             context,
@@ -194,7 +196,7 @@ class CoordinatorRuntime:
         )
         own_participants: dict[str, SagaParticipant] = {
             LOCAL: local_steps,
-            EXTERNAL: IdempotentStepRunner(settings),
+            EXTERNAL: self.external_steps,
             WAIT: waits.WaitRunner(context.database, lambda: context.time_offset),
             FINDER: StepFinder(context, self.load),
         }

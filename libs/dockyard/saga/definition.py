@@ -5,6 +5,7 @@ to the participants unchanged. The step kinds follow Garcia-Molina and Salem, "S
 "Microservices Patterns", ch. 4. See docs/coordination.md and ADR 1.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -29,6 +30,7 @@ CONCURRENCY_MAX = 100
 # For how long attempts that only waited in a queue are not counted before the pivot. TCC and two-phase commit must stay
 # below the defaults of `HOLD_TIMEOUT_SECONDS` and `PREPARED_TX_RESOLVE_AFTER_SECONDS`.
 QUEUE_WAIT_SECONDS, HOLDING_QUEUE_WAIT_SECONDS = 600.0, 15.0
+OUTAGE_WAIT_SECONDS = 600.0
 UNDO_RETRY = RetryPolicy(attempts_max=60, delay_seconds_max=2.0)
 NO_PAYLOAD: Codec[Any] = Codec(None)
 
@@ -144,16 +146,6 @@ class LocalActivity:
     argument: Any = None
 
 
-@dataclass(frozen=True, slots=True)
-class IdempotentActivity:
-    """A function that runs without a transaction or an idempotency record, and returns its result as built-in types."""
-
-    participant: ClassVar[str] = EXTERNAL
-
-    handler: Callable[[SagaRun[Any]], Awaitable[Any]]
-    timeout_seconds: float = TIMEOUT_SECONDS
-
-
 WaitTimeout = timedelta | Callable[[SagaRun[Any]], timedelta | datetime]
 
 
@@ -199,7 +191,7 @@ class OtherSteps:
     timeout_seconds: float = TIMEOUT_SECONDS
 
 
-Activity = RemoteActivity | LocalActivity | IdempotentActivity | WaitActivity | OtherSteps
+Activity = RemoteActivity | LocalActivity | WaitActivity | OtherSteps
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,6 +236,7 @@ class Step:
         cancel_pending: For an external step, the application's function that cancels its pending call.
         poll: For an external step, the application's function that reads the state of its pending call.
         key_lifetime: For an external step, how long a call may be repeated. None for no limit.
+        http_client_only: For an external step, true if it has no effect but its requests through `http_client`.
         continues_if_rejected: True if a stored rejection is the step's result, and not the saga's failure.
         since: The first version of the saga that has the step.
         until: The last one, or None.
@@ -269,13 +262,14 @@ class Step:
     cancel_pending: Callable[..., Awaitable[None]] | None = None
     poll: Callable[..., Awaitable[Any]] | None = None
     key_lifetime: timedelta | None = None
+    http_client_only: bool = False
     continues_if_rejected: bool = False
     since: int = 1
     until: int | None = None
 
     @property
     def is_external(self) -> bool:
-        """True for an external step that runs as an action. See `dockyard.saga.external_steps`."""
+        """True for an external step. See `dockyard.saga.external_steps`."""
         return isinstance(self.do, RemoteActivity) and self.do.function is not None
 
     @property
@@ -318,14 +312,15 @@ class SagaPlan:
         steps: The steps in execution order.
         version: Stored with each instance, which always runs on the version that it started with.
         concurrency_max: The number of instances that one replica runs at once. See `dockyard.saga.scheduler`.
-        outage_wait_seconds: How long after the start of a turn the saga waits for an unreachable participant
+        outage_wait_seconds: How long after a step's first failure the saga waits for an unreachable participant
             before the pivot, beyond the step's retry limit. Use it only if the steps hold nothing that other
             sagas need.
         mode: Determines if the plan is a saga, TCC or two-phase commit.
         input_codec: Converts the input to and from its stored form.
-        queue_wait_seconds: How long after the start of a turn an attempt before the pivot is not counted if it only
+        queue_wait_seconds: How long after a step's first failure an attempt before the pivot is not counted if it only
             waited in a participant's queue, or was asked to wait.
         log_only_decision: The name of the step that only decides to commit, if there is one.
+        hold_seconds: How long a hold or a prepare is expected to last. A step stops waiting before the first expires.
 
     Raises:
         InvalidSagaDefinitionError: If a name or a limit is invalid, or a compensation is missing. The message lists
@@ -341,6 +336,7 @@ class SagaPlan:
     input_codec: Codec[Any] = NO_PAYLOAD
     queue_wait_seconds: float = QUEUE_WAIT_SECONDS
     log_only_decision: str = ""
+    hold_seconds: float = math.inf
     _groups: tuple[StepGroup, ...] = field(init=False, repr=False, compare=False)
     _by_name: Mapping[str, Step] = field(init=False, repr=False, compare=False)
 

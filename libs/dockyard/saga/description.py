@@ -31,7 +31,7 @@ class StepDescription(TypedDict):
         stage: The position in the execution order, from 0. Steps with the same stage run in parallel.
         kind: `compensatable`, `pivot` or `retriable`.
         participant: The service that is called, or `(local)`, `(external)` or `(wait)`.
-        action: The name of the participant's action. An external step has one unless it has `idempotent=True`.
+        action: The name of the participant's action, or of the one that has an external step's functions.
             `signal` or `sleep` for a wait, and otherwise empty.
         key: The name from which the step's keys are built. For `undo`, the name of the other saga's step, if given.
         operation: `do`, `confirm` or `undo`.
@@ -118,7 +118,7 @@ def _format_activity(step: StepDescription) -> str:
     if step["participant"] == WAIT:
         return "a sleep" if step["action"] == "sleep" else "a wait for a signal"
     if step["participant"] == EXTERNAL:
-        return f"an external step {'without' if step['action'] else 'with'} `idempotent=True`"
+        return "an external step"
     if step["participant"] == LOCAL:
         return "a local function"
     return f"{step['participant']}.{step['action']} ({step['operation']}, {step['mode']})"

@@ -11,13 +11,14 @@ from sqlalchemy import text
 
 from dockyard.batching.batcher import Batcher
 from dockyard.commands.command_handler import key_transaction_id, load_key_results
-from dockyard.context.framework_context import FrameworkContext, write_own_rows
+from dockyard.context.framework_context import FrameworkContext, commit_failpoints
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import bytea_arrays, text_arrays
 from dockyard.errors import UnavailableError
 from dockyard.idempotency.fingerprints import Fingerprint, fingerprint_of, with_http_digest
 from dockyard.idempotency.key_purge import KeyPurge, start_key_purge
 from dockyard.idempotency.results import StoredResult, key_reused_error
+from dockyard.process.failpoints import failpoint
 from dockyard.request.metadata import callers_key, report_command
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.log import SagaInstance
@@ -99,7 +100,10 @@ class DirectStarter:
             "fingerprints": [request.fingerprint.stored for request in requests],
             "results": [StoredResult(instance.saga_id.encode()).encode() for instance in instances],
         }
-        inserted = set((await write_own_rows(self._context, START_SAGAS, values)).column())
+        before_commit, after_commit = commit_failpoints(self._context.name)
+        failpoint(before_commit)
+        inserted = set((await self._context.reserved_database.execute_write(START_SAGAS, values)).column())
+        failpoint(after_commit)
         return [instance.saga_id in inserted for instance in instances]
 
 

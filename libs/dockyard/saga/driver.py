@@ -8,8 +8,6 @@ sagas to drive. See docs/patterns/saga.md.
 """
 
 import asyncio
-import math
-import zlib
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
@@ -22,15 +20,15 @@ from msgspec.structs import replace
 from dockyard.clock import Clock
 from dockyard.errors import DockyardError
 from dockyard.idempotency.barrier import Operation
-from dockyard.jobs.retry_rule import InterruptedTooOftenError, outage_delay_seconds
+from dockyard.jobs.retry_rule import InterruptedTooOftenError
 from dockyard.jobs.suspects import AttemptGuard
-from dockyard.saga.definition import Activity, SagaPlan, Step
+from dockyard.saga.backoff import Backoff
+from dockyard.saga.definition import Activity, SagaPlan, Step, StepKind
 from dockyard.saga.log import PARKED, LogAppendRequest, LogConflictError, LogRecord, SagaInstance, StoredSaga
 from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     Ended,
-    FaultKind,
     Parked,
     PivotDecided,
     Resumed,
@@ -54,7 +52,6 @@ from dockyard.saga.state_machine import (
     UndoStepInstruction,
     WriteLogInstruction,
     apply,
-    apply_outage_wait,
     fold,
     is_urgent,
     next_instructions,
@@ -66,8 +63,10 @@ from dockyard.saga.writer import LogWriter, write_failpoints
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 
-# While a step obeys a request to wait, its saga looks this often whether it was aborted.
+# While a step waits for its next attempt, its saga looks this often whether it was aborted.
 ABORT_CHECK_SECONDS = 1.0
+# A longer request to wait is logged even if it repeats the last one, until the log has this many entries.
+LONG_WAIT_SECONDS, LOGGED_WAITS_MAX = 5.0, 1000
 
 log = get_logger(__name__)
 
@@ -95,9 +94,7 @@ class SagaDriver:
         self._cancel = stored.abort
         self._may_have_crashed = False
         self._local_commit_at: datetime | None = None
-        self._paused_until: dict[tuple[str, Operation], float] = {}
-        self._failing_since: dict[tuple[str, Operation], float] = {}
-        self._started_at = context.clock.monotonic()
+        self._backoff = Backoff(stored.instance.saga_id)
         self._trace = SagaSpanRecorder(stored.instance, plan.mode)
 
     async def _drive(self) -> None:
@@ -129,8 +126,9 @@ class SagaDriver:
             DockyardError: If the log could not be written.
         """
         self._restore()
+        clock = self._context.clock
         for record in self._records:
-            self._pause(record.entry, (self._context.clock.now() - record.at).total_seconds())
+            self._backoff.record(record.entry, clock.monotonic() - (clock.now() - record.at).total_seconds())
         with self._trace.turn_span(self._token, self._plan, self._stored.records, is_waiting=self._state.is_waiting):
             self._claim()
             try:
@@ -142,8 +140,10 @@ class SagaDriver:
 
     @property
     def is_cancellable(self) -> bool:
-        """True if the saga is before its pivot, and is neither compensating nor already cancelled."""
-        return self._state.phase is SagaPhase.RUNNING and self._cancel is None
+        """True if the saga is not past its pivot, and is neither compensating nor already cancelled."""
+        pivots = (self._state.step_state(step.name) for step in self._plan.steps if step.kind is StepKind.PIVOT)
+        is_at_pivot = self._state.phase is SagaPhase.COMMITTING and any(not pivot.done for pivot in pivots)
+        return (self._state.phase is SagaPhase.RUNNING or is_at_pivot) and self._cancel is None
 
     @property
     def has_ended(self) -> bool:
@@ -164,7 +164,6 @@ class SagaDriver:
         if not self._records:
             self._append(Started())
         elif self._state.is_waiting:
-            self._instance = replace(self._instance, woke_at=self._context.clock.now())
             self._append(WokeUp(name))
         else:
             log.info("saga taken over", extra={"saga_id": self._instance.saga_id, "entries": len(self._records)})
@@ -196,45 +195,42 @@ class SagaDriver:
         return isinstance(instruction, UndoStepInstruction)
 
     async def _attempt(self, instruction: ExecutorInstruction) -> None:
-        """Attempt a step's action or compensation once, after its backoff delay, and append the outcome.
+        """Attempt a step's action or compensation once if it is due, and append the outcome.
 
-        A failure that does not change the state is dropped, so the log does not grow during an outage. A step that
-        was asked to wait is not attempted yet.
+        A repeated failure is not logged, so the log does not grow during an outage.
         """
         assert isinstance(instruction, DoStepInstruction | UndoStepInstruction)
         state, step, clock = self._state, self._plan.step(instruction.step), self._context.clock
         operation = Operation.DO if isinstance(instruction, DoStepInstruction) else Operation.UNDO
-        if (seconds := self._paused_until.get((step.name, operation), -math.inf) - clock.monotonic()) > 0:
-            await clock.sleep(min(seconds, ABORT_CHECK_SECONDS))
-            return
         guard = self._guard(step.name)
-        if self._paused_until.pop((step.name, operation), None) is None and instruction.delay_seconds > 0:
-            is_outage = state.step_state(step.name).unreachable
-            await clock.sleep(self._outage_delay_seconds(step, operation) if is_outage else instruction.delay_seconds)
+        if not await self._wait_until_due(instruction):
+            return
         is_remote = not self._is_local(step, operation)
         async with guard:
             self._context.writer.check_lease(self._token)
             with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
-                entry = await self._context.invoker.attempt(self._instance, self._plan, state, instruction)
+                entry = await self._context.invoker.attempt(
+                    self._instance, self._plan, state, instruction, self._records
+                )
         self._may_have_crashed &= not isinstance(entry, StepFailed | UndoFailed)
-        self._pause(entry)
-        if isinstance(entry, StepFailed | UndoFailed) and entry.kind is not FaultKind.QUEUED:
-            self._failing_since.setdefault((step.name, operation), clock.monotonic())
-        entry = apply_outage_wait(self._plan, self._state, entry, clock.monotonic() - self._started_at)
-        if not isinstance(entry, StepFailed | UndoFailed) or apply(self._state, entry) != self._state:
+        entry = self._backoff.apply_limits(self._plan, self._state, entry, clock.monotonic())
+        if isinstance(entry, StepFailed | UndoFailed) and not self._is_news(entry):
+            self._backoff.record(entry, clock.monotonic())
+        else:
             self._append(entry)
 
-    def _outage_delay_seconds(self, step: Step, operation: Operation) -> float:
-        """Return a delay that grows with an outage. It is the longest after a takeover, or if a participant is busy."""
-        seconds = self._context.clock.monotonic() - self._failing_since.get((step.name, operation), -math.inf)
-        retry = step.retry if operation is Operation.DO else step.undo_retry
-        return outage_delay_seconds(retry, seconds) * _jitter_factor(self._instance.saga_id)
+    def _is_news(self, entry: StepFailed | UndoFailed) -> bool:
+        """Return whether a failure changes the state, or asks for a wait that a new owner must obey too."""
+        is_long_wait = entry.wait_seconds > LONG_WAIT_SECONDS and len(self._records) < LOGGED_WAITS_MAX
+        return is_long_wait or apply(self._state, entry) != self._state
 
-    def _pause(self, entry: AnyLogEntry, age_seconds: float = 0.0) -> None:
-        """If an attempt was asked to wait, let that wait take the place of its step's next backoff."""
-        if isinstance(entry, StepFailed | UndoFailed) and entry.wait_seconds > age_seconds:
-            key = entry.step, Operation.DO if isinstance(entry, StepFailed) else Operation.UNDO
-            self._paused_until[key] = self._context.clock.monotonic() + entry.wait_seconds - age_seconds
+    async def _wait_until_due(self, instruction: DoStepInstruction | UndoStepInstruction) -> bool:
+        """Wait for up to a second, and return True if the attempt is then due and still wanted."""
+        now = self._context.clock.monotonic()
+        if (seconds := self._backoff.due_at(self._plan, self._state, instruction, now) - now) > 0:
+            await self._context.clock.sleep(min(seconds, ABORT_CHECK_SECONDS))
+        is_first = instruction.attempt == 1 and not instruction.delay_seconds  # Parallel steps begin together.
+        return seconds <= ABORT_CHECK_SECONDS and (is_first or instruction in self._next_instructions())
 
     async def _attempt_and_save(self, instruction: ExecutorInstruction) -> None:
         await self._attempt(instruction)
@@ -243,6 +239,7 @@ class SagaDriver:
     def _append(self, entry: AnyLogEntry) -> None:
         self._state, self._plan = apply(self._state, entry), apply_selections(self._plan, (entry,))
         self._trace.record(entry)
+        self._backoff.record(entry, self._context.clock.monotonic())
         at = self._context.clock.now()
         if at == self._local_commit_at:  # The log would take an equal record for a repetition of that commit's.
             at += timedelta(microseconds=1)
@@ -388,8 +385,3 @@ class DriverContext:
     clock: Clock
     on_stop: Callable[[SagaInstance, SagaState], None]
     guard: AttemptGuard
-
-
-def _jitter_factor(saga_id: str) -> float:
-    """Return a factor from 0.5 to 1 that spreads out the retries of sagas that wait for the same participant."""
-    return 0.5 + zlib.crc32(saga_id.encode()) / 2**33

@@ -5,7 +5,6 @@ commit in the saga's row, where it competes with an abort. Each transaction firs
 the saga.
 """
 
-import math
 from collections.abc import Hashable, Mapping, Sequence
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
@@ -15,7 +14,7 @@ from typing import Any
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.handlers.executor import Executor
-from dockyard.handlers.watchdog import Invocation, run_handler
+from dockyard.handlers.watchdog import Invocation
 from dockyard.idempotency.barrier import (
     LOCAL_STEP_PREFIX,
     BarrierClaimRequest,
@@ -35,13 +34,12 @@ from dockyard.idempotency.results import (
     to_rejection,
 )
 from dockyard.saga import decisions
-from dockyard.saga.definition import LOCAL, Activity, Decision, IdempotentActivity, LocalActivity
+from dockyard.saga.definition import LOCAL, Activity, Decision, LocalActivity
 from dockyard.saga.log import LogAppendRequest
 from dockyard.saga.postgres_log import append_records, hold_ownership
 from dockyard.saga.run import SagaRun
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt, to_storable
-from dockyard.settings import ServiceSettings
 from dockyard.transaction import Transaction
 
 
@@ -96,20 +94,6 @@ class LocalStepRunner:
                 self._context, activity.name or activity.key, _run_as_owner, group_commit=activity.group_commit
             )
         return _to_result(await self._executors[key].submit(work, key=work.run.saga_id))
-
-
-class IdempotentStepRunner:
-    """The participant for external steps with `idempotent=True`, which only calls their functions."""
-
-    def __init__(self, settings: ServiceSettings) -> None:
-        self._settings = settings
-
-    async def execute(self, activity: Activity, attempt: ActivityAttempt) -> Any:
-        """Call an external step's function, and return its result as built-in types."""
-        assert isinstance(activity, IdempotentActivity) and attempt.run is not None
-        # The step's own timeout applies. It counts as an outage of the outside system.
-        invocation = Invocation(attempt.step, partial(activity.handler, attempt.run), math.inf)
-        return await run_handler(self._settings, None, invocation)
 
 
 async def run_in_unit(unit: UnitOfWork, activity: LocalActivity, run: SagaRun[Any]) -> None:

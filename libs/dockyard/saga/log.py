@@ -70,11 +70,6 @@ class SagaInstance(msgspec.Struct, frozen=True):
     business_key: str = ""
     turn: str | None = None
 
-    @property
-    def active_since(self) -> datetime:
-        """The start of the saga, or the end of its last wait."""
-        return self.woke_at or self.started_at
-
 
 class LogRecord(msgspec.Struct, frozen=True):
     """A saga log entry with its sequence number and timestamp."""

@@ -146,7 +146,8 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`), or
     waits for a participant's queue or next release. The attempt then does not count towards the retry limit, unless
     `kind` is `IN_DOUBT`. `wait_seconds` is positive if the participant or an outside system has asked for a pause.
-    `is_bug` is true if the step's code has raised an unexpected exception, which `message` names.
+    `is_bug` is true if the step's code has raised an unexpected exception, which `message` names. The step `gives_up`
+    if waiting longer would outlast the saga's limit.
     """
 
     step: str
@@ -156,6 +157,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     awaits_recovery: bool = False
     wait_seconds: float = 0.0
     is_bug: bool = False
+    gives_up: bool = False
 
 
 class PivotDecided(BaseLogEntry, frozen=True, tag="PivotDecided"):

@@ -15,7 +15,7 @@ from dockyard.errors import (
     RejectedError,
     UnknownContractError,
 )
-from dockyard.idempotency.barrier import BarrierKey, Operation
+from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import unreadable_result_error
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import OPERATIONS_TO_PROTO
@@ -25,7 +25,6 @@ from dockyard.payloads import check_size
 from dockyard.request.metadata import Deadline
 from dockyard.saga.command_batches import create_command_batcher, parse_result
 from dockyard.saga.definition import RemoteActivity
-from dockyard.saga.run import SagaRun
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.telemetry.tracing import save_context
 from dockyard.v1 import participant_pb2
@@ -61,13 +60,9 @@ class RemoteParticipant:
     Args:
         coordinator: The name of this service, which the participant asks about expired holds and prepares.
         transport: Delivers the commands.
-
-    Attributes:
-        runs: The runs of the external steps that are being attempted, by their commands' keys.
     """
 
     def __init__(self, coordinator: str, transport: CommandTransport) -> None:
-        self.runs: dict[BarrierKey, SagaRun[Any]] = {}
         self._coordinator = coordinator
         self.transport = transport
 
@@ -77,13 +72,7 @@ class RemoteParticipant:
         Raises:
             RejectedError: If the request is too large to be sent. `CommandTransport` has the other errors.
         """
-        key = BarrierKey(attempt.transaction_id, activity.key, activity.operation)
-        if activity.function is not None and attempt.run is not None:
-            self.runs[key] = attempt.run
-        try:
-            result = await self.transport.execute(self._build_command(activity, attempt), attempt.deadline)
-        finally:
-            self.runs.pop(key, None)
+        result = await self.transport.execute(self._build_command(activity, attempt), attempt.deadline)
         return _result_to_json(activity.action, result) if activity.operation is Operation.DO else None
 
     def _build_command(self, activity: RemoteActivity, attempt: ActivityAttempt) -> participant_pb2.Command:
@@ -110,7 +99,7 @@ class _OwnActions:
     """The transport to the coordinator's own actions. As elsewhere, a command goes on when its saga stops waiting."""
 
     def __init__(self, context: FrameworkContext) -> None:
-        self._execute = ActionDispatcher(context.get(ParticipantRuntime), is_local=True).execute
+        self._execute = ActionDispatcher(context.get(ParticipantRuntime)).execute
         self._clock = context.clock
         self._running: set[asyncio.Task[participant_pb2.Result]] = set()
 

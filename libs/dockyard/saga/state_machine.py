@@ -30,6 +30,7 @@ that are needed after it. Before the pivot a client is waiting, so such attempts
 `SagaPlan.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
 An attempt that only waited in the participant's queue does not count towards that limit either, for a bounded time.
 Nor does one that was answered with a request to wait. If a long wait would outlast the bound, the step fails at once.
+`dockyard.saga.backoff` has these limits.
 
 A step with a condition or an item list is a gate: no step of its group, and no later one, is sent before the selection
 is durable. The functions here take the plan to which `dockyard.saga.selection` has applied the selections in the log.
@@ -47,7 +48,7 @@ from msgspec.structs import replace
 
 from dockyard.errors import format_error
 from dockyard.execution_mode import ExecutionMode
-from dockyard.jobs.retry_rule import AttemptFailure, FailureCause, FailureLimits, RetryPolicy, decide_retry
+from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.definition import SagaPlan, Step, StepGroup, StepKind
 from dockyard.saga.log_entries import (
     INTERNAL,
@@ -353,29 +354,6 @@ def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
     return replace(state, steps={**state.steps, entry.step: after})
 
 
-def apply_outage_wait(saga: SagaPlan, state: SagaState, entry: AnyLogEntry, turn_seconds: float) -> AnyLogEntry:
-    """Return the entry to log for an attempt, given for how long the saga has been running without a break.
-
-    Before the pivot, an attempt that only waited in a queue, or was asked to wait, is not counted within the saga's
-    `queue_wait_seconds`. A step's last attempt awaits its participant's recovery within its `outage_wait_seconds`.
-    """
-    if not isinstance(entry, StepFailed) or state.phase is not SagaPhase.RUNNING:
-        return entry
-    retry, attempts = saga.step(entry.step).retry, state.step_state(entry.step).unreachable_attempts
-    outage_seconds = saga.outage_wait_seconds if attempts + 1 >= retry.attempts_max else 0.0
-    uncounted_seconds = {
-        FailureCause.OUTAGE: outage_seconds,
-        FailureCause.PARTIAL_OUTAGE: max(saga.queue_wait_seconds, outage_seconds),
-        FailureCause.THROTTLED: max(saga.queue_wait_seconds, saga.outage_wait_seconds) - entry.wait_seconds,
-    }
-    cause = FailureCause.PARTIAL_OUTAGE if entry.kind is FaultKind.QUEUED else FailureCause.OUTAGE
-    attempt = AttemptFailure(FailureCause.THROTTLED if entry.wait_seconds else cause, attempts, turn_seconds)
-    if not decide_retry(retry, FailureLimits(uncounted_seconds), attempt).counts:
-        return replace(entry, awaits_recovery=True)
-    # A short wait is an ordinary failure. After a long one that counts, the step gives up.
-    return replace(entry, wait_seconds=0.0) if entry.wait_seconds <= retry.delay_seconds_max else entry
-
-
 def is_urgent(saga: SagaPlan, state: SagaState) -> bool:
     """Return whether a saga must not wait for its turn: it compensates, or may have a hold or a prepare."""
     if state.undo is not None or saga.mode is ExecutionMode.IMMEDIATE:
@@ -410,9 +388,10 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             failed = replace(before, in_doubt=in_doubt, message=message)
             if kind is FaultKind.IN_DOUBT:
                 return replace(failed, failures=before.failures + 1, code=INTERNAL if entry.is_bug else str(kind))
-            gives_up = bool(entry.wait_seconds) and not _is_uncounted_attempt(state.phase, entry)
             attempts = before.unreachable_attempts + 1
-            return replace(failed, unreachable_attempts=attempts, timed_out=gives_up, code=str(FaultKind.UNAVAILABLE))
+            return replace(
+                failed, unreachable_attempts=attempts, timed_out=entry.gives_up, code=str(FaultKind.UNAVAILABLE)
+            )
         case UndoDone():
             return replace(before, undone=True)
         case UndoFailed(message=message):

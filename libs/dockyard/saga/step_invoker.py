@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace as replace_fields
 from datetime import datetime, timedelta
@@ -15,7 +15,6 @@ from opentelemetry import trace
 
 from dockyard.clock import Clock
 from dockyard.errors import (
-    ROLLOUT_WAIT_SECONDS,
     WAIT_MAX,
     DockyardError,
     HandlerTimeoutError,
@@ -36,6 +35,7 @@ from dockyard.process.failpoints import failpoint
 from dockyard.request.metadata import Deadline
 from dockyard.resilience.failure_classification import CALL_FAILED, requested_wait_seconds, to_outage
 from dockyard.saga.definition import (
+    EXTERNAL,
     TIMEOUT_SECONDS,
     Activity,
     LocalActivity,
@@ -46,7 +46,7 @@ from dockyard.saga.definition import (
     StepKind,
     WaitActivity,
 )
-from dockyard.saga.log import LogConflictError, SagaInstance
+from dockyard.saga.log import LogConflictError, LogRecord, SagaInstance
 from dockyard.saga.log_entries import (
     INTERNAL,
     REQUEST_FAILED,
@@ -107,6 +107,16 @@ def _classify_failure(error: DockyardError, started_at: float, responded_at: flo
     return FaultKind.IN_DOUBT
 
 
+class SagaHistory(msgspec.Struct, frozen=True):
+    """A saga up to an attempt of one of its steps, for an external step, whose only record may be the log."""
+
+    instance: SagaInstance
+    plan: SagaPlan
+    state: SagaState
+    records: Sequence[LogRecord]
+    step: Step
+
+
 class ActivityAttempt(msgspec.Struct, frozen=True):
     """The values that belong to one attempt of a saga's activity.
 
@@ -121,6 +131,7 @@ class ActivityAttempt(msgspec.Struct, frozen=True):
         run: What the application's functions receive. None only for a call outside any saga.
         wait_timeout: The duration or the deadline of a wait. Only that of the first attempt counts.
         owner_token: The fencing token of the replica that makes the attempt.
+        history: Set for the action and the compensation of a step.
     """
 
     saga_id: str
@@ -133,6 +144,7 @@ class ActivityAttempt(msgspec.Struct, frozen=True):
     run: SagaRun[Any] | None = None
     wait_timeout: timedelta | datetime | None = None
     owner_token: int = 0
+    history: SagaHistory | None = None
 
 
 class SagaParticipant(Protocol):
@@ -183,21 +195,25 @@ class StepInvoker:
         saga: SagaPlan,
         state: SagaState,
         instruction: DoStepInstruction | UndoStepInstruction,
+        records: Sequence[LogRecord] = (),
     ) -> AnyLogEntry:
         """Make one attempt of a step's action or compensation, and return the outcome as a saga log entry.
 
         A failure is returned as an entry too. Only `LogConflictError` is raised, if this replica has lost the saga.
         """
         step = saga.step(instruction.step)
-        if isinstance(instruction, DoStepInstruction):
-            attempt = self.new_attempt(instance, saga, state, step, "do", instruction.attempt)
-            if step.undoes:
-                return await self._find_keys(step.undoes, attempt)
-            try:
-                return await self._do(step, state, attempt, may_wait=self._may_wait_for_rollout(instance, saga))
-            except PendingError as pending:
-                return await self._record_pending(saga, step, attempt, pending)
-        return await self._undo(step, state, self.new_attempt(instance, saga, state, step, "undo", instruction.attempt))
+        operation = "do" if isinstance(instruction, DoStepInstruction) else "undo"
+        attempt = self.new_attempt(instance, saga, state, step, operation, instruction.attempt)
+        attempt = replace(attempt, history=SagaHistory(instance, saga, state, records, step))
+        if isinstance(instruction, UndoStepInstruction):
+            return await self._undo(step, state, attempt)
+        if step.undoes:
+            return await self._find_keys(step.undoes, attempt)
+        try:
+            # TCC and two-phase commit hold resources, so they do not wait for a participant's next release.
+            return await self._do(step, state, attempt, may_wait=saga.mode is ExecutionMode.IMMEDIATE)
+        except PendingError as pending:
+            return await self._record_pending(saga, step, attempt, pending)
 
     def select(self, instance: SagaInstance, saga: SagaPlan, state: SagaState, name: str) -> AnyLogEntry:
         """Evaluate a step's condition or item list, and return the result or the failure as a log entry."""
@@ -247,11 +263,6 @@ class StepInvoker:
                 problem = to_safe_text(format_error(error.code, f"{hook.name} failed: {error.message}"))
                 return StepFailed(step.name, attempt.number, FaultKind.IN_DOUBT, problem)
         return StepPending(step.name, message, until, details)
-
-    def _may_wait_for_rollout(self, instance: SagaInstance, saga: SagaPlan) -> bool:
-        """TCC and two-phase commit hold resources, so only their retry policy lets them wait."""
-        age_seconds = (self._clock.now() - instance.active_since).total_seconds()
-        return saga.mode is ExecutionMode.IMMEDIATE and age_seconds < ROLLOUT_WAIT_SECONDS
 
     async def _do(self, step: Step, state: SagaState, attempt: ActivityAttempt, *, may_wait: bool) -> AnyLogEntry:
         started_at = self._clock.monotonic()
@@ -320,9 +331,10 @@ class StepInvoker:
         """
         timeout_seconds = self._timeout_seconds(activity)
         timeout = asyncio.timeout(timeout_seconds)
+        participant = EXTERNAL if isinstance(activity, RemoteActivity) and activity.function else activity.participant
         try:
             async with timeout:
-                result = await self._participants[activity.participant].execute(activity, attempt)
+                result = await self._participants[participant].execute(activity, attempt)
             return to_storable(result)
         except (DockyardError, LogConflictError):
             raise
@@ -362,6 +374,8 @@ class StepInvoker:
             # The participant needs time for its queue and its commits, besides that for the function.
             function_seconds = seconds or self._action_timeout(activity.action)
             seconds = function_seconds and function_seconds + ATTEMPT_MARGIN_SECONDS
+            if seconds and activity.function:
+                seconds *= 2  # After a takeover, it first waits out the former owner's attempt.
         return (seconds or TIMEOUT_SECONDS) + self._breakpoint_seconds
 
 

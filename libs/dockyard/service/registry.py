@@ -36,7 +36,7 @@ from dockyard.process.failpoints import declare_failpoints
 from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
-from dockyard.saga.external_steps import ExternalStepAction, list_external_steps
+from dockyard.saga.external_step_action import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.apis import DeclaredServicer, ServiceApis
 from dockyard.service.fault_routes import load_time_offset

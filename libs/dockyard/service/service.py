@@ -236,6 +236,7 @@ class Service(Generic[S]):
         group_commit: bool = False,
         concurrent_attempts: bool = False,
         key_lifetime: timedelta | None = KEY_LIFETIME,
+        http_client_only: bool = False,
     ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
         """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
 
@@ -254,6 +255,9 @@ class Service(Generic[S]):
             key_lifetime: How long the outside system remembers an idempotency key. A call in doubt is repeated for this
                 long after its first attempt, and then parked. Polls and `cancel_pending` have no such limit. Defaults
                 to a day. Pass None if all of the action's functions are always safe to repeat.
+            http_client_only: Pass True if the action and its try act only through clients from `http_client`. If all
+                of their requests were unsent or got 429, a compensation then drops the call. By default every failed
+                attempt is in doubt, so the call is made before it is compensated.
 
         Raises:
             ValueError: If the action belongs to another service, or is already implemented.
@@ -268,6 +272,7 @@ class Service(Generic[S]):
                 (action.timeout_seconds or CALL_TIMEOUT_SECONDS) if timeout_seconds is None else timeout_seconds,
                 options,
                 key_lifetime=key_lifetime,
+                http_client_only=http_client_only,
                 concurrent_attempts=concurrent_attempts,
             )
         )

@@ -3,6 +3,8 @@
 No clock changes. The due times in the services' databases move back, and one offset is added to `tx.now`.
 """
 
+import asyncio
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from datetime import timedelta
@@ -24,6 +26,11 @@ LAST_POLL = "SELECT max(scheduled_at) - now() FROM dockyard.jobs WHERE kind LIKE
 END_ATTEMPTS = """
     WITH calls AS (UPDATE dockyard.external_calls SET open_attempts = 0 WHERE open_attempts > 0)
     UPDATE dockyard.jobs SET due_at = now() WHERE open_attempts > 0 AND due_at > now()
+"""
+# The new owner of a saga records its external step only after the crash, with a key that is older than the row.
+END_HANDED_OVER_ATTEMPTS = """
+    UPDATE dockyard.external_calls SET open_attempts = 0
+     WHERE open_attempts > 0 AND attempted_at = created_at AND first_attempted_at < created_at
 """
 SET_OFFSET = "WITH old AS (DELETE FROM dockyard.time_offset) INSERT INTO dockyard.time_offset VALUES ($1)"
 MOVES = (
@@ -79,11 +86,13 @@ async def advance_deadlines(
     )
 
 
-async def end_attempts(url: str) -> None:
+async def end_attempts(url: str, is_over: threading.Event) -> None:
     """Let a killed service repeat its outside calls and its jobs at once, and not after their timeouts."""
     async with AsyncExitStack() as stack:
         connection = await _connect(stack, url)
         await connection.execute(END_ATTEMPTS)
+        while not await asyncio.to_thread(is_over.wait, 0.2):
+            await connection.execute(END_HANDED_OVER_ATTEMPTS)
 
 
 async def _connect(stack: AsyncExitStack, url: str) -> Any:

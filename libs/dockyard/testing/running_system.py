@@ -311,7 +311,7 @@ class RunningSystem:
         def watch() -> None:
             wait_until(lambda: is_over.is_set() or has_crashed(), self._clock, math.inf)
             if has_crashed():
-                asyncio.run(end_attempts(self.platform.database_urls[service]))
+                asyncio.run(end_attempts(self.platform.database_urls[service], is_over))
 
         with ThreadPoolExecutor(1) as thread:
             watcher = thread.submit(watch)

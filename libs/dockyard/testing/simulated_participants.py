@@ -102,8 +102,7 @@ class ScriptedParticipants:
         step = self.declared.get(attempt.step.partition(":")[0])
         if isinstance(activity, LocalActivity):
             return await self._execute_local(activity, step, attempt, attempt.run)
-        if not isinstance(activity, RemoteActivity):
-            return self._answer(step, attempt, attempt.run)
+        assert isinstance(activity, RemoteActivity)
         if activity.build_request is not None and not activity.function:
             self.requests.append((attempt.step, activity.action.request_codec.decode(attempt.request)))
         try:

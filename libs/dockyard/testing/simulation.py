@@ -8,13 +8,13 @@ from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
 import pytest
-from msgspec.structs import replace
 
 from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import check_timedelta
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.handlers.signatures import name_of
 from dockyard.idempotency.barrier import Operation
+from dockyard.saga.backoff import Backoff
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator_runtime import NewSaga
@@ -25,10 +25,8 @@ from dockyard.saga.log_entries import (
     AnyLogEntry,
     CancelRequested,
     StepDone,
-    StepFailed,
     StepRejected,
     UndoDone,
-    UndoFailed,
     WokeUp,
 )
 from dockyard.saga.run import Failure, PendingStep, SagaStep, StepResults, to_abort_failure
@@ -38,7 +36,6 @@ from dockyard.saga.state_machine import (
     SelectInstruction,
     WriteLogInstruction,
     apply,
-    apply_outage_wait,
     describe_state,
     next_instructions,
 )
@@ -85,8 +82,9 @@ def simulate(
     hooks. Their `tx` keeps events, timers, aggregates and new sagas in memory, unless the function raises.
     `tx.session` fails the test, and so does an error in the saga's code that is not a `DockyardError`.
 
-    Retries happen at once, and move the virtual clock by their delays. Parallel steps run in declared order. Nothing
-    crashes, timers do not fire, holds do not expire, and neither `prefetch` nor a repository's listeners run.
+    Retries happen at once, and move the virtual clock by their delays, without jitter. Parallel steps run in declared
+    order. Nothing crashes, timers do not fire, holds do not expire, and neither `prefetch` nor a repository's listeners
+    run.
 
     Args:
         saga: A saga, or its `as_tcc()` or `as_two_phase()` variant, in which confirms and commits succeed.
@@ -142,6 +140,7 @@ class SimulatedSaga(StepResults):
         by_name: dict[str, SagaParticipant] = {**dict.fromkeys(names, participants), WAIT: participants.waits}
         self._invoker = StepInvoker(by_name, clock, breakpoint_seconds=0)
         self._state = SagaState()
+        self._backoff = Backoff(None)
         self._log: list[AnyLogEntry] = []
         self._continue()
 
@@ -265,7 +264,6 @@ class SimulatedSaga(StepResults):
     def _continue(self) -> None:
         if self._state.is_waiting:
             self._append(WokeUp("simulation"))
-        self._instance = replace(self._instance, woke_at=self.now)
         _run_blocking(self._drive())
 
     async def _drive(self) -> None:
@@ -278,17 +276,16 @@ class SimulatedSaga(StepResults):
                 elif isinstance(instruction, SelectInstruction):
                     self._append(self._invoker.select(self._instance, self._plan, state, instruction.step))
                 else:
-                    self._clock.time = max(self.now, started_at + timedelta(seconds=instruction.delay_seconds))
+                    due_at = self._backoff.due_at(self._plan, state, instruction, started_at.timestamp())
+                    self._clock.time = max(self.now, datetime.fromtimestamp(due_at, self.now.tzinfo))
                     entry = await self._invoker.attempt(self._instance, self._plan, state, instruction)
-                    turn_seconds = (self.now - self._instance.active_since).total_seconds()
-                    self._append(apply_outage_wait(self._plan, state, entry, turn_seconds))
-                    if isinstance(entry, StepFailed | UndoFailed) and not self._state.step_state(entry.step).timed_out:
-                        self._clock.time += timedelta(seconds=entry.wait_seconds)
+                    self._append(self._backoff.apply_limits(self._plan, state, entry, self.now.timestamp()))
 
     def _append(self, entry: AnyLogEntry) -> None:
         if isinstance(entry, StepRejected) and entry.code == REQUEST_FAILED:
             pytest.fail(entry.message)
         self._log.append(entry)
+        self._backoff.record(entry, self.now.timestamp())
         self._state, self._plan = apply(self._state, entry), apply_selections(self._plan, [entry])
         self._results = self._state.results
 

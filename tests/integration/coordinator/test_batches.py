@@ -119,17 +119,6 @@ async def test_a_batch_continues_after_rejections_but_not_after_a_doubt(url: str
         assert status.rejections(archive)["archive"].code == "after-closed"
 
 
-def test_a_rejection_that_is_not_stored_fails_the_saga() -> None:
-    saga = Saga("lookup", input=Payout)
-
-    @saga.external(idempotent=True, compensate=False, continue_if_rejected=True)
-    async def check(run: SagaRun[Payout]) -> None: ...
-
-    errors = [CLOSED, RejectedError("closed", is_stored=True)]
-    states = [simulate(saga, Payout(name="a"), results={check: error}).state for error in errors]
-    assert states == ["compensated", "completed"]
-
-
 def test_another_error_of_a_participant_fails_the_saga_at_once() -> None:
     saga = Saga("payout", input=Payout)
     pay = saga.step(PAY, lambda run: run.input, continue_if_rejected=True)

@@ -17,11 +17,9 @@ from dockyard import (
     ServiceSettings,
     Transaction,
 )
-from dockyard.errors import StartupError
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.grpc_commands import ActionDispatcher, execute_command
 from dockyard.participant.registered_actions import ParticipantRuntime
-from dockyard.participant.retention import start_transaction_purge
 from dockyard.v1 import participant_pb2
 from tests.integration.coordinator.trips import (
     BROKEN,
@@ -88,6 +86,7 @@ class Agency(Trips):
             version=version,
             sensitive=["passport"],
             retry=TWO_ATTEMPTS,
+            outage_wait_seconds=0,
             completion_retry=TWO_ATTEMPTS,
         )
         saga.step(RESERVE_ROOM, lambda run: RoomRequest(1), timeout_seconds=WAIT_TIMEOUT_SECONDS)
@@ -198,7 +197,7 @@ async def test_calls_that_time_out_and_land_late_are_compensated(airline: Airlin
         may_issue.set()
 
         assert await agency.until_ended(trip_id) == "compensated"
-    assert airline.refunds == [(7, "in-doubt")]
+    assert airline.refunds == [(7, "unavailable")]
 
 
 async def test_each_saga_of_a_transaction_makes_its_own_call(agency: Agency, airline: Airline) -> None:
@@ -348,20 +347,78 @@ async def test_result_of_a_pivot_that_the_log_cannot_store_can_be_corrected(sett
         assert (await sagas.wait(trip_id, WAIT_TIMEOUT_SECONDS)).state == "completed"
 
 
-async def test_purge_keeps_the_result_that_an_old_saga_may_have_to_compensate(agency: Agency, airline: Airline) -> None:
-    unfinished, ended = old_ids(2)
-    await agency.run("completed", saga_id=ended)
-    may_review = agency.pause("review")
-    await agency.start(saga_id=unfinished)
-    await agency.until_reached("review", 2)
-    await agency.query("UPDATE dockyard.barrier SET created_at = 'epoch'")
-    await agency.query("UPDATE dockyard.sagas SET updated_at = 'epoch' WHERE status = 'ended'")
+async def test_a_saga_whose_log_may_have_been_purged_makes_no_call(agency: Agency, airline: Airline) -> None:
+    await agency.run("compensated", saga_id=old_ids(1)[0])
+    assert airline.calls == []
 
-    assert await agency.service.registry.context.get(start_transaction_purge).run_once() == 1
+
+async def test_a_logged_result_needs_no_record_until_it_is_compensated(agency: Agency, airline: Airline) -> None:
+    may_review = agency.pause("review")
+    trip_id = await agency.start()
+    await agency.until_reached("review")
+    assert await agency.query("SELECT step FROM dockyard.barrier WHERE step = 'buy'") == []
+
     agency.errors["review"] = REFUSED
     may_review.set()
 
-    assert (await agency.until_ended(unfinished), airline.refunds) == ("compensated", [(2, "too-long")])
+    assert (await agency.until_ended(trip_id), len(airline.calls)) == ("compensated", 1)
+    assert airline.refunds == [(1, "too-long")]
+
+
+async def test_an_operator_can_rely_on_the_logged_outcomes(agency: Agency, airline: Airline) -> None:
+    agency.errors[send := f"send {Ticket(1)}"] = REFUSED
+    trip_id = await agency.run("parked")
+    await agency.act("retry", trip_id)
+    assert ((await agency.wait(trip_id)).state, agency.reached.count(send)) == ("parked", 1)
+
+    await agency.act("skip", trip_id, force=True, **OPERATOR)
+    assert "trips has buy done" in (await agency.query("SELECT max(records) FROM dockyard.operator_actions"))[0]
+
+
+async def test_a_shutdown_keeps_the_answer_of_a_call_in_flight(airline: Airline, settings: ServiceSettings) -> None:
+    airline.pause("response")
+
+    async def respond() -> None:
+        airline.release_all()
+
+    async with Agency(airline).running(settings) as agency:
+        trip_id = await agency.start()
+        await airline.until_reached("response")
+        agency.service.registry.context.lifecycle.drain_hooks.insert(0, respond)
+    async with Agency(airline).running(settings) as agency:
+        assert (await agency.until_ended(trip_id), len(airline.calls)) == ("completed", 1)
+
+
+@pytest.mark.parametrize("is_key_expired", [False, True])
+async def test_a_takeover_waits_out_the_former_attempt_and_keeps_the_age_of_its_key(
+    airline: Airline, settings: ServiceSettings, is_key_expired: bool
+) -> None:
+    airline.pause("request")
+    async with Agency(airline).running(settings) as former:
+        trip_id = await former.start()
+        await airline.until_reached("request")
+        if is_key_expired:
+            await former.query("UPDATE dockyard.saga_log SET at = at - interval '2 days'")
+        await former.query("UPDATE dockyard.sagas SET owner_token = 0")
+        async with Agency(Airline()).running(settings) as new:
+            await until(lambda: new.query("SELECT 1 FROM dockyard.external_calls WHERE open_attempts = 1"))
+            assert new.airline.calls == []
+
+            await new.query("UPDATE dockyard.external_calls SET attempted_at = 'epoch'")
+            assert (await new.wait(trip_id)).state == ("parked" if is_key_expired else "completed")
+            assert [call.is_retry for call, _ in new.airline.calls] == ([] if is_key_expired else [True])
+        airline.release_all()
+
+
+async def test_a_former_owner_hands_nothing_over(airline: Airline, settings: ServiceSettings) -> None:
+    airline.pause("request")
+    airline.errors["request"] = BROKEN
+    async with Agency(airline).running(settings) as agency:
+        await agency.start()
+        await airline.until_reached("request")
+        await agency.query("UPDATE dockyard.sagas SET owner_token = owner_token + 1")
+        airline.release_all()
+    assert await rows(settings.database_url, "SELECT FROM dockyard.external_calls") == []
 
 
 async def test_another_service_cannot_run_an_external_step(agency: Agency, airline: Airline) -> None:
@@ -373,29 +430,3 @@ async def test_another_service_cannot_run_an_external_step(agency: Agency, airli
     result = await execute_command(command, dispatcher.execute)
 
     assert "only trips may run it" in result.rejection.message
-
-
-def release_with_one_step(*, idempotent: bool) -> tuple[Service, Saga[TripRequest], Any]:
-    async def older(run: Run) -> None: ...
-
-    async def newer(call: ExternalCall, run: Run) -> None: ...
-
-    service, saga = Service("trips"), Saga("fly", input=TripRequest)
-    if idempotent:
-        saga.external(name="buy", pivot=True, idempotent=True)(older)
-    else:
-        saga.external(name="buy", pivot=True)(newer)
-    return service, saga, service.coordinator(saga)
-
-
-async def test_saga_that_began_without_records_needs_the_idempotent_form(settings: ServiceSettings) -> None:
-    service, saga, sagas = release_with_one_step(idempotent=True)
-    async with service.running(settings, background_tasks=False), service.transaction() as tx:
-        sagas.start(tx, saga, trip_id := tx.new_id("trip"), TripRequest())
-
-    with pytest.raises(StartupError, match=r"step buy .*`idempotent=True`.*Declare the saga with `version=2`"):
-        async with release_with_one_step(idempotent=False)[0].running(settings):
-            pass
-
-    async with service.running(settings):
-        assert (await sagas.wait(trip_id, WAIT_TIMEOUT_SECONDS)).state == "completed"

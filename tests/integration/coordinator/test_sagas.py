@@ -7,7 +7,17 @@ import httpx
 import pytest
 from fastapi import Security
 
-from dockyard import NotFoundError, RejectedError, Saga, SagaRun, Service, ServiceSettings, Transaction, anonymous
+from dockyard import (
+    ExternalCall,
+    NotFoundError,
+    RejectedError,
+    Saga,
+    SagaRun,
+    Service,
+    ServiceSettings,
+    Transaction,
+    anonymous,
+)
 from dockyard.errors import StartupError
 from dockyard.saga import Failure
 from tests.integration.coordinator.trips import (
@@ -39,12 +49,12 @@ async def test_one_process_saga_needs_only_a_database(settings: ServiceSettings)
     async def quote(tx: Transaction, run: SagaRun[Transfer]) -> Transfer:
         return Transfer(run.input.amount + 1)
 
-    @transfer.external(idempotent=True)
-    async def debit(run: SagaRun[Transfer]) -> None:
+    @transfer.external()
+    async def debit(call: ExternalCall, run: SagaRun[Transfer]) -> None:
         calls.append(f"debit {run[quote].amount}")
 
     @debit.compensate
-    async def refund(run: SagaRun[Transfer]) -> None:
+    async def refund(call: ExternalCall, run: SagaRun[Transfer], result: None) -> None:
         calls.append(f"refund {run.failure.code}")
 
     @transfer.local(compensate=False)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dockyard import RejectedError, Saga, SagaRun, ServiceSettings, Transaction
+from dockyard import ExternalCall, RejectedError, Saga, SagaRun, ServiceSettings, Transaction
 from dockyard.admin.saga_timeline import SagaTarget, describe_progress
 from dockyard.saga.builder import ForEachStep, compile_saga
 from tests.integration.coordinator.loans import Application, Loans, new_saga, one_night
@@ -166,12 +166,12 @@ async def test_skipped_step_is_not_compensated_and_a_failing_condition_compensat
     saga, calls = new_saga(), list[str]()
     for name, runs in (("kept", True), ("skipped", False)):
 
-        @saga.external(idempotent=True, name=name, when=(lambda run: True) if runs else (lambda run: False))
-        async def send(run: SagaRun[Application], name: str = name) -> None:
+        @saga.external(name=name, when=(lambda run: True) if runs else (lambda run: False))
+        async def send(call: ExternalCall, run: SagaRun[Application], name: str = name) -> None:
             calls.append(name)
 
         @send.compensate
-        async def withdraw(run: SagaRun[Application], name: str = name) -> None:
+        async def withdraw(call: ExternalCall, run: SagaRun[Application], result: None, name: str = name) -> None:
             calls.append(f"undo {name}")
 
     @saga.local(compensate=False, when=lambda run: run.input.nights[0])

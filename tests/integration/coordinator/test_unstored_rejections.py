@@ -119,7 +119,7 @@ async def system(settings: ServiceSettings, hotels_url: str) -> AsyncIterator[Sy
 
 
 def declare(*, pivot: bool = False, compensate: bool = True) -> Saga[Rooms]:
-    saga = Saga("book", input=Rooms, retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
+    saga = Saga("book", input=Rooms, retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS, outage_wait_seconds=0)
     saga.step(RESERVE, lambda run: run.input, pivot=pivot, compensate=compensate, timeout_seconds=WAIT_TIMEOUT_SECONDS)
     return saga
 
@@ -181,7 +181,7 @@ async def test_step_waits_for_a_newer_participant(system: System) -> None:
 async def test_step_is_compensated_if_no_newer_participant_comes(
     system: System, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("dockyard.saga.step_invoker.ROLLOUT_WAIT_SECONDS", 0)
+    monkeypatch.setattr("dockyard.saga.backoff.ROLLOUT_WAIT_SECONDS", 0)
     system.network.change = NEWER["action"]
     async with system.running(BOOK):
         assert await system.run(BOOK) == "compensated"
@@ -260,13 +260,3 @@ async def test_compensation_of_a_rejected_local_step_can_be_repeated(
     async with system.running(saga):
         assert await system.run(saga) == "compensated"
     assert compensated == ["accept"]
-
-
-@pytest.mark.parametrize(("is_stored", "state"), [(False, "parked"), (True, "compensated")])
-async def test_external_pivot_in_doubt_fails_only_with_a_stored_rejection(
-    trips: Trips, is_stored: bool, state: str
-) -> None:
-    trip_id = await trips.park_at(trips, "pay", trips.prepaid)
-    trips.errors["pay"] = RejectedError("the card was declined", is_stored=is_stored)
-    await trips.act("retry", trip_id)
-    assert (await trips.wait(trip_id)).state == state

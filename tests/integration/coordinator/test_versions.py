@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
-from dockyard import Saga, SagaRun, ServiceSettings, UnavailableError
+from dockyard import ExternalCall, Saga, SagaRun, ServiceSettings, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga.coordinator_runtime import CoordinatorRuntime
@@ -36,12 +36,10 @@ class Release(Trips):
         saga = Saga(name, input=TripRequest, version=version, completion_retry=TWO_ATTEMPTS)
         for step in steps:
 
-            async def reach(run: SagaRun[TripRequest], point: str = step) -> None:
+            async def reach(call: ExternalCall, run: SagaRun[TripRequest], point: str = step) -> None:
                 await self.reach(point)
 
-            saga.external(
-                idempotent=True, name=step, pivot=step == "pay", compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS
-            )(reach)
+            saga.external(name=step, pivot=step == "pay", compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS)(reach)
         return saga
 
     @property

@@ -13,7 +13,17 @@ import grpc
 import httpx
 from sqlalchemy import text
 
-from dockyard import InDoubtError, RetryPolicy, Saga, SagaRun, SagaStatus, Service, ServiceSettings, Transaction
+from dockyard import (
+    ExternalCall,
+    InDoubtError,
+    RetryPolicy,
+    Saga,
+    SagaRun,
+    SagaStatus,
+    Service,
+    ServiceSettings,
+    Transaction,
+)
 from dockyard.admin.audit_trail import ActiveEffect, AuditTrail, HoldInterval, TrailEvent, trail_to_proto
 from dockyard.clock import SystemClock
 from dockyard.context.framework_context import FrameworkContext
@@ -168,7 +178,14 @@ class Trips(Script):
         )
 
     def _new_saga(self, name: str) -> Saga[TripRequest]:
-        saga = Saga(name, input=TripRequest, sensitive=["passport"], retry=TWO_ATTEMPTS, completion_retry=TWO_ATTEMPTS)
+        saga = Saga(
+            name,
+            input=TripRequest,
+            sensitive=["passport"],
+            retry=TWO_ATTEMPTS,
+            completion_retry=TWO_ATTEMPTS,
+            outage_wait_seconds=0,
+        )
 
         @saga.on_failure
         async def fail(tx: Transaction, run: SagaRun[TripRequest]) -> None:
@@ -217,8 +234,8 @@ class Trips(Script):
         prepaid = self._new_saga("prepaid-trip")
         prepaid.step(RESERVE_ROOM, _room_request, timeout_seconds=WAIT_TIMEOUT_SECONDS)
 
-        @prepaid.external(idempotent=True, pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
-        async def pay(run: SagaRun[TripRequest]) -> None:
+        @prepaid.external(pivot=True, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        async def pay(call: ExternalCall, run: SagaRun[TripRequest]) -> None:
             await self.reach("pay")
 
         return prepaid

@@ -105,7 +105,7 @@ async def test_only_attempts_that_never_began_are_not_counted(hotels_url: str) -
     service, gate, once = Service("hotels"), Gate(), RetryPolicy(1, 0, 0.05)
     slow = service.action(Action("hotels", "slow", request=Rooms), timeout_seconds=LONG)(gate.wait)
     update = service.action(Action("hotels", "update", request=Rooms))(set_free)
-    queued, locked = Saga("queued", input=Rooms), Saga("locked", input=Rooms)
+    queued, locked = (Saga(name, input=Rooms, outage_wait_seconds=0) for name in ("queued", "locked"))
     for saga, handler in ((queued, slow), (locked, update)):
         saga.step(handler.action, lambda run: run.input, compensate=False, retry=once, timeout_seconds=1)
     sagas = service.coordinator(queued, locked)

@@ -1,4 +1,4 @@
-"""Tests of the default paths: a rejection without a savepoint, and outside calls that share single statements."""
+"""Tests of the default paths: a rejection without a savepoint, and outside calls without hooks."""
 
 import asyncio
 import re
@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from prometheus_client import REGISTRY
 
 from dockyard import (
     Action,
@@ -39,11 +38,15 @@ SELECT_FREE = "SELECT free FROM hotels WHERE name = 'alpha'"
 async def run_hotels(url: str, *, rejects: bool) -> AsyncIterator[RunningService]:
     service = Service("hotels")
 
+    async def check() -> None:
+        if rejects:
+            raise RejectedError("no room", code="sold-out")
+
     @service.action(UPDATE)
     async def update(tx: Transaction, rooms: Rooms) -> None:
         await set_free(tx, rooms)
-        if rejects:
-            raise RejectedError("no room", code="sold-out")
+        async with asyncio.TaskGroup() as group:  # A rejection stays one in an `ExceptionGroup`.
+            group.create_task(check())
 
     async with run_service(service, url, **LONG_TIMEOUTS) as running:
         yield running
@@ -165,23 +168,6 @@ async def run_caller(
         yield running
 
 
-async def test_concurrent_calls_without_hooks_share_one_statement_for_their_intents(hotels_url: str) -> None:
-    def count_statements() -> float:
-        return REGISTRY.get_sample_value("dockyard_database_statements_total") or 0
-
-    gate = Gate()
-    async with run_caller(hotels_url, gate.wait) as hotels:  # type: ignore[arg-type]
-        before = count_statements()
-        calls = asyncio.gather(*(hotels.execute(CALL, f"t{number}", Rooms()) for number in range(20)))
-        await gate.until_reached(20)
-        assert count_statements() - before == 1
-        gate.opened.set()
-        await calls
-        assert count_statements() - before == 2
-        assert await hotels.rows("SELECT count(result) FROM dockyard.barrier") == [(20,)]
-        assert await hotels.rows("SELECT FROM dockyard.external_calls") == []
-
-
 async def test_replicas_that_begin_the_same_calls_make_each_once(hotels_url: str) -> None:
     called: list[str] = []
 
@@ -213,30 +199,6 @@ async def test_no_replica_repeats_a_call_before_the_time_that_the_outside_system
         await second.execute(CALL, "t1", Rooms())
 
 
-@pytest.mark.parametrize("table", ["barrier", "external_calls"])
-async def test_a_locked_call_delays_no_other_result(hotels_url: str, table: str) -> None:
-    gate = Gate()
-    async with run_caller(hotels_url, gate.wait) as hotels, asyncio.TaskGroup() as group:  # type: ignore[arg-type]
-        locked, free = (group.create_task(hotels.execute(CALL, name, Rooms())) for name in ("locked", "free"))
-        await gate.until_reached(2)
-        async with hotels.locking(f"SELECT FROM dockyard.{table} WHERE transaction_id = 'locked' FOR UPDATE"):
-            gate.opened.set()
-            await free
-            await hotels.wait_for_lock_waiter()
-        await locked
-        assert await hotels.rows("SELECT count(result) FROM dockyard.barrier") == [(2,)]
-
-
-async def test_a_key_that_is_being_claimed_fails_no_other_intent(hotels_url: str) -> None:
-    async def call(call: ExternalCall, rooms: Rooms) -> None: ...
-
-    claim = "INSERT INTO dockyard.barrier VALUES ('locked', 'call', 'do', '', NULL, 'undo')"
-    async with run_caller(hotels_url, call) as hotels, asyncio.TaskGroup() as group, hotels.locking(claim):
-        group.create_task(together(hotels.execute(CALL, "locked", Rooms())))
-        await asyncio.sleep(0)
-        await hotels.execute(CALL, "free", Rooms())
-
-
 async def test_no_call_begins_after_the_drain(hotels_url: str) -> None:
     async def call(call: ExternalCall, rooms: Rooms) -> None: ...
 
@@ -264,7 +226,7 @@ async def test_plans_that_are_cached_for_small_tables_read_no_whole_index(hotels
         pool = hotels.context.reserved_database.engine
         async with pool.connect() as first, pool.connect() as second:
             plans = "\n".join([await explain_prepared(first), await explain_prepared(second)])
-    assert "external_calls_pkey" in plans
+    assert "sagas_pkey" in plans
     assert re.findall(r"Index.*Scan.*\n(?!\s*Index Cond: \(+(?:transaction_id|saga_id|saga|id|turn) =)", plans) == []
 
 

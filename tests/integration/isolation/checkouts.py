@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from dockyard import RejectedError, Saga, SagaRun, Transaction
+from dockyard import ExternalCall, RejectedError, Saga, SagaRun, Transaction
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 STOCK_DDL = "CREATE TABLE stock (sku text PRIMARY KEY, on_hand integer NOT NULL)"
@@ -50,7 +50,9 @@ def take(stock: Stock, quantity: int) -> Before:
 
 
 def add_shipping_step(saga: Saga[Order], book_shipment: BookShipment) -> None:
-    saga.external(idempotent=True, compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS)(book_shipment)
+    @saga.external(name="book-shipment", compensate=False, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    async def book(call: ExternalCall, run: Run) -> None:
+        await book_shipment(run)
 
 
 def restoring_checkout(book_shipment: BookShipment) -> Saga[Order]:

@@ -352,7 +352,7 @@ async def test_the_backlog_of_one_key_is_not_read_for_another(worker: Worker) ->
         assert await tx.connection.scalar(COUNT_READ_ROWS) < 100
 
 
-@pytest.mark.parametrize("step", ["local", "external", "idempotent"])
+@pytest.mark.parametrize("step", ["local", "external"])
 async def test_a_saga_parks_for_a_bug_and_waits_for_an_outage(make_database: DatabaseFactory, step: str) -> None:
     catalogue = {str(number): error for number, error in enumerate([*BUGS, *WAITS, *OUTAGES])}
     attempts: Counter[str] = Counter()
@@ -369,10 +369,7 @@ async def test_a_saga_parks_for_a_bug_and_waits_for_an_outage(make_database: Dat
     @saga.pivot
     async def decide(tx: Transaction, run: SagaRun[Note]) -> None: ...
 
-    if step == "idempotent":
-        saga.external(retry=retry, idempotent=True)(fail)
-    else:
-        (saga.local if step == "local" else saga.external)(retry=retry)(work)
+    (saga.local if step == "local" else saga.external)(retry=retry)(work)
     sagas = service.coordinator(saga)
     url = await make_database("notes", seed_sql=["SELECT 1"])
     async with run_service(service, url, background_tasks=True, recovery_min_age_seconds=600, **LONG_TIMEOUTS) as notes:

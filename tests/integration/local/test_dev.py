@@ -226,7 +226,6 @@ async def seconds_until_expiry(url: str, table: str) -> float:
 
 
 def test_saga_in_flight_is_abandoned_when_its_steps_change(project: Project) -> None:
-    project.edit("trips/saga.py", "input=TripRequest", "input=TripRequest, outage_wait_seconds=600")
     project.start(f"exec {DEV_ABANDON} --port-offset {private_port_offset()}", "dev")
     project.expect("all services are serving")
     project.platform.stop("hotels")
@@ -243,6 +242,7 @@ def test_saga_in_flight_is_abandoned_when_its_steps_change(project: Project) -> 
 
 def test_saga_waits_for_a_service_at_a_breakpoint(project: Project) -> None:
     # Every call exceeds these timeouts, and there is no second attempt.
+    project.edit("trips/saga.py", "input=TripRequest", "input=TripRequest, outage_wait_seconds=0")
     strict = "timeout_seconds=0.0001, retry=RetryPolicy(attempts_max=1)"
     project.edit("trips/saga.py", "import Saga,", "import RetryPolicy, Saga,")
     project.edit("trips/saga.py", "rooms=run.input.people))", f"rooms=run.input.people), {strict})")

@@ -403,12 +403,16 @@ async def test_invalid_command_does_not_fail_its_batch(payment: PaymentApiClient
     assert results == ["invalid-request"] * 4 + ["refunded", "charged"]
 
 
-async def test_commands_are_in_doubt_while_the_provider_is_unreachable(make_database: DatabaseFactory) -> None:
+async def test_a_charge_stays_open_while_the_provider_is_unreachable_until_it_is_dropped(
+    make_database: DatabaseFactory,
+) -> None:
     database = await make_database("payment", MIGRATIONS)
     with closed_port() as port:
         async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:
             assert (await execute_batch(payment, build_command("t1")))[0].endswith(" IN_DOUBT")
-            assert (await execute_batch(payment, build_command("t1", UNDO)))[0].endswith(" IN_DOUBT")
+            await execute_batch(payment, build_command("t1", UNDO))
+            assert await execute_batch(payment, build_command("t1")) == ["call-had-no-effect"]
+            assert await payment.rows("SELECT status FROM payments") == [("voided",)]
             assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (504, "provider-unreachable")
 
 

@@ -201,11 +201,11 @@ async def charge_at(url: str, *, is_retry: bool = False) -> str:
         ("503 Service Unavailable", ("Retry-After: 86400",), 60.0),
     ],
 )
-async def test_busy_provider_is_unavailable_with_retry_after(
+async def test_busy_provider_asks_for_a_retry_and_only_429_had_no_effect(
     status: str, headers: tuple[str, ...], seconds: float
 ) -> None:
     async with serve_stub(respond_with(status, "", *headers)) as url:
-        with pytest.raises(UnavailableError) as exc_info:
+        with pytest.raises(UnavailableError if status.startswith("429") else InDoubtError) as exc_info:
             await charge_at(url)
     assert exc_info.value.retry_after_seconds == seconds
 
@@ -307,7 +307,8 @@ async def test_connection_lost_after_the_request_is_in_doubt() -> None:
 @pytest.mark.parametrize(
     ("first", "later", "error"),
     [
-        ("503 Unavailable", "403 Forbidden", RejectedError),
+        ("429 Too Many Requests", "403 Forbidden", RejectedError),
+        ("503 Unavailable", "403 Forbidden", ManualActionRequiredError),
         ("500 Internal Server Error", "403 Forbidden", ManualActionRequiredError),
         ("500 Internal Server Error", "503 Unavailable", InDoubtError),
     ],
@@ -402,6 +403,6 @@ async def test_rejected_proxy_tunnel_is_unavailable(monkeypatch: pytest.MonkeyPa
 
 async def test_an_echoed_api_key_is_removed_from_the_error() -> None:
     async with serve_stub(respond_with("401 Unauthorized", f'{{"detail": "invalid key {API_KEY}"}}')) as url:
-        with pytest.raises(UnavailableError) as error:
+        with pytest.raises(InDoubtError) as error:
             await charge_at(url)
     assert error.value.message == "the payment provider returned 401 invalid key …"

@@ -130,27 +130,4 @@ MUTANTS = (
         "        if False:\n",
         (f"{STRAIGHT_PATH}::test_a_rejection_counts_only_if_it_is_stored_first",),
     ),
-    Mutant(
-        "a locked call delays the results of all others",
-        "libs/dockyard/participant/external/call_table.py",
-        '("pending_since IS NULL", "SKIP LOCKED")',
-        '("pending_since IS NULL", "")',
-        (f"{STRAIGHT_PATH}::test_a_locked_call_delays_no_other_result",),
-    ),
-    Mutant(
-        "a cached plan reads all idempotency records",
-        "libs/dockyard/participant/external/call_table.py",
-        "(new.transaction_id, new.step, 'do')) IS NULL",
-        "(new.transaction_id || '', new.step, 'do') OR step = '-') IS NULL",
-        (f"{STRAIGHT_PATH}::test_plans_that_are_cached_for_small_tables_read_no_whole_index",),
-    ),
-    Mutant(
-        "the result of a call without hooks is not published",
-        "libs/dockyard/participant/external/calls.py",
-        " and not self._listeners else None",
-        " else None",
-        (
-            "tests/integration/choreography/test_rules.py::test_a_rule_publishes_the_result_of_an_outside_call_without_hooks",
-        ),
-    ),
 )

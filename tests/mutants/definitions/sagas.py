@@ -5,6 +5,8 @@ from tests.mutants.mutant import Mutant
 STATE_MACHINE = "tests/unit/saga/test_state_machine.py"
 UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py"
 CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
+EXTERNAL_STEPS = "tests/integration/coordinator/test_external_steps.py"
+UNPROCESSED = "tests/integration/coordinator/test_unprocessed_calls.py"
 VERSIONS = "tests/integration/coordinator/test_versions.py"
 LATER_SAGAS = "tests/integration/coordination/test_later_sagas.py"
 SCHEDULER = "tests/unit/saga/test_scheduler.py"
@@ -60,8 +62,8 @@ MUTANTS = (
     ),
     Mutant(
         "an attempt that only waited in a queue is counted",
-        "libs/dockyard/saga/state_machine.py",
-        "max(saga.queue_wait_seconds, outage_seconds)",
+        "libs/dockyard/saga/backoff.py",
+        "max(queue_seconds, outage_seconds)",
         "outage_seconds",
         ("tests/integration/handlers/test_queues.py::test_only_attempts_that_never_began_are_not_counted",),
     ),
@@ -367,5 +369,54 @@ MUTANTS = (
         "THEN input - sensitive",
         "THEN input",
         ("tests/integration/coordinator/test_sagas.py::test_sensitive_fields_are_erased_when_the_saga_ends",),
+    ),
+    Mutant(
+        "outside call: a logged result is not handed over",
+        "libs/dockyard/saga/external_steps.py",
+        "history.instance, _find_answer(history)",
+        "history.instance, None",
+        (f"{EXTERNAL_STEPS}::test_a_logged_result_needs_no_record_until_it_is_compensated",),
+    ),
+    Mutant(
+        "outside call: a hand-over is not fenced",
+        "libs/dockyard/saga/external_steps.py",
+        "{instance.saga_id: instance.owner_token}",
+        "{}",
+        (f"{EXTERNAL_STEPS}::test_a_former_owner_hands_nothing_over",),
+    ),
+    Mutant(
+        "outside call: a key ages from the takeover",
+        "libs/dockyard/saga/external_steps.py",
+        "- _find_start(history)",
+        "- history.records[-1].at",
+        (f"{EXTERNAL_STEPS}::test_a_takeover_waits_out_the_former_attempt_and_keeps_the_age_of_its_key",),
+    ),
+    Mutant(
+        "outside call: an earlier request is ignored",
+        "libs/dockyard/participant/external/failures.py",
+        " and not requests.tasks",
+        "",
+        (f"{UNPROCESSED}::test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up",),
+    ),
+    Mutant(
+        "outside call: a later failure clears the doubt",
+        "libs/dockyard/participant/external/call_table.py",
+        "attempts_in_doubt - :not_processed",
+        "attempts_in_doubt * (1 - :not_processed)",
+        (f"{UNPROCESSED}::test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up",),
+    ),
+    Mutant(
+        "outside call: a cancelled sibling is ignored",
+        "libs/dockyard/participant/external/failures.py",
+        " and requests.are_all_rejected",
+        "",
+        (f"{UNPROCESSED}::test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up",),
+    ),
+    Mutant(
+        "outside call: an unprocessed call is made to be compensated",
+        "libs/dockyard/participant/external/plan.py",
+        "if step.is_unprocessed and",
+        "if False and",
+        ("tests/once_only/test_sweep.py::test_a_call_that_only_got_429_is_dropped",),
     ),
 )

@@ -46,17 +46,17 @@ store.confirm(appending("confirm"))
 store.cancel(appending("cancel"))
 
 
-@service.external_action(contracts.CHARGE, timeout_seconds=CALL_TIMEOUT_SECONDS)
+@service.external_action(contracts.CHARGE, timeout_seconds=CALL_TIMEOUT_SECONDS, http_client_only=True)
 async def charge(call: ExternalCall, work: Work) -> Work:
     accept(work)
-    await call_outside(outside(), call, "do")
+    await call_outside(outside(), call, "do", work.api_fault)
     return work
 
 
 @charge.try_
 async def authorise(call: ExternalCall, work: Work) -> Work:
     accept(work)
-    await call_outside(outside(), call, "try")
+    await call_outside(outside(), call, "try", work.api_fault)
     return work
 
 

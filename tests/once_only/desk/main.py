@@ -38,7 +38,7 @@ waits: dict[str, Any] = {}
 
 
 def work_for(run: SagaRun[Order], step: str) -> Work:
-    return Work(is_rejected=run.input.rejected_at == step)
+    return Work(is_rejected=run.input.rejected_at == step, api_fault=run.input.api_fault)
 
 
 async def do_locally(tx: Transaction, run: SagaRun[Order]) -> None:
@@ -60,7 +60,7 @@ async def local_0(tx: Transaction, run: SagaRun[Order]) -> None:
 
 async def do_outside(call: ExternalCall, run: SagaRun[Order]) -> None:
     accept(work_for(run, call.step))
-    await call_outside(outside(), call, "do")
+    await call_outside(outside(), call, "do", run.input.api_fault)
 
 
 async def undo_outside(call: ExternalCall, run: SagaRun[Order], result: None) -> None:
@@ -94,7 +94,7 @@ def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
         if kind is Kind.LOCAL and name in shape.steps_before:
             local.compensate(undo_locally)
     elif kind is Kind.OUTSIDE:
-        external = saga.external(name=name, pivot=is_pivot, timeout_seconds=CALL_TIMEOUT_SECONDS)(do_outside)
+        external = saga.external(pivot=is_pivot, http_client_only=True, **options)(do_outside)
         if name in shape.steps_before:
             external.compensate(undo_outside)
     elif kind is Kind.ITEMS:

@@ -271,5 +271,5 @@ def _to_step_state(do: Row, undo: Row) -> StepState:
         elif row in UNFINISHED:
             records.results[operation] = None
             started = None if row is Row.WAITING else kind
-            records.calls[operation] = UnfinishedCall(command, started, is_pending=row is Row.PENDING)
+            records.calls[operation] = UnfinishedCall(command, started, is_pending=row is Row.PENDING, is_in_doubt=True)
     return records.state

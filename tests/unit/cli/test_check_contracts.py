@@ -161,19 +161,16 @@ def test_changed_steps_need_a_new_version() -> None:
     assert find_incompatible(old, coordinator(saga(), saga(WITH_REQUIRED, step="price", version=2))) == ""
 
 
-def test_the_form_and_the_result_of_an_external_step_belong_to_the_saga_version() -> None:
-    def external(result: type, *, idempotent: bool = False) -> Declare:
+def test_the_result_of_an_external_step_belongs_to_the_saga_version() -> None:
+    def external(result: type) -> Declare:
         async def buy(first: Any, second: Any = None) -> None: ...
 
         buy.__annotations__["return"] = result
         declared: Any = Saga("trip", input=TRIP)
-        declared.external(pivot=True, idempotent=idempotent)(buy)
+        declared.external(pivot=True)(buy)
         return coordinator(declared)
 
     assert "saga trip v1: result of buy" in find_incompatible(external(TRIP), external(WITH_REQUIRED))
-    assert "from an external step with `idempotent" in find_incompatible(
-        external(TRIP, idempotent=True), external(TRIP)
-    )
 
 
 def test_a_stored_event_may_be_renamed_if_it_keeps_its_stored_name() -> None:

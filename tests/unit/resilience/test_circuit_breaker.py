@@ -11,11 +11,12 @@ from dockyard.errors import (
     UnavailableError,
 )
 from dockyard.resilience.circuit_breaker import CONCLUSIVE_TIMEOUT_SECONDS, BreakerConfig, CircuitBreaker
+from dockyard.resilience.failure_classification import requested_wait_seconds
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 
 OPEN_SECONDS = 30.0
-CONFIG = BreakerConfig(calls_min=3, open_seconds=OPEN_SECONDS)
+CONFIG = BreakerConfig(calls_min=3, slow_seconds=3, open_seconds=OPEN_SECONDS)
 
 
 class FakeBankService:
@@ -268,3 +269,22 @@ async def test_state_is_exported_as_a_metric(
     clock.advance(OPEN_SECONDS + 1)
     await breaker.call(bank.charge)
     assert gauge_value() == 0
+
+
+@pytest.mark.parametrize(("asked", "passed_on"), [(None, 0), (50, 40)])
+async def test_an_open_breaker_passes_on_only_a_requested_wait(
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock, asked: int | None, passed_on: int
+) -> None:
+    await fail(breaker, bank, InDoubtError("503", retry_after_seconds=asked), CONFIG.calls_min)
+    clock.advance(10)
+    with pytest.raises(UnavailableError, match="is open") as raised:
+        breaker.check()
+    assert requested_wait_seconds(raised.value) == pytest.approx(passed_on)
+
+
+async def test_slowness_alone_opens_no_breaker_by_default(clock: ManualClock) -> None:
+    async def slow() -> None:
+        clock.advance(600)
+
+    await (breaker := CircuitBreaker("bank", BreakerConfig(calls_min=1), clock)).call(slow)
+    assert breaker.state == "closed"

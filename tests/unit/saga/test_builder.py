@@ -134,13 +134,6 @@ async def test_decorated_functions_can_be_called_directly() -> None:
     async def insure(call: ExternalCall, run: SagaRun[Trip]) -> Trip:
         return run.input
 
-    @booking.external(idempotent=True)
-    async def pay(run: SagaRun[Trip]) -> Trip:
-        return run.input
-
-    @pay.compensate
-    async def refund(run: SagaRun[Trip]) -> None: ...
-
     @hold.compensate
     async def release(tx: Transaction, run: SagaRun[Trip], result: Trip) -> None: ...
 
@@ -148,21 +141,20 @@ async def test_decorated_functions_can_be_called_directly() -> None:
     assert hooks == [confirm_trip] * 3
     assert booking.prefetch(load_trips) is load_trips
     tx, run = cast("Transaction", None), compile_saga(booking).plan.new_run("trip_1", {"passport": "X1"}, {})
-    assert await hold(tx, run) == await pay(run) == await insure(cast("ExternalCall", None), run) == Trip("X1")
+    assert await hold(tx, run) == await insure(cast("ExternalCall", None), run) == Trip("X1")
     await release(tx, run, Trip())
-    await refund(run)
 
 
 def test_partial_function_and_callable_object_keep_their_result_type() -> None:
-    async def quote(currency: str, run: SagaRun[Trip]) -> Trip:
+    async def quote(currency: str, call: ExternalCall, run: SagaRun[Trip]) -> Trip:
         return run.input
 
     class Quote:
-        async def __call__(self, run: SagaRun[Trip]) -> Trip:
+        async def __call__(self, call: ExternalCall, run: SagaRun[Trip]) -> Trip:
             return run.input
 
     booking = Saga("book-trip", input=Trip)
-    steps = [booking.external(idempotent=True)(partial(quote, "EUR")), booking.external(idempotent=True)(Quote())]
+    steps = [booking.external()(partial(quote, "EUR")), booking.external()(Quote())]
 
     assert [(step.name, step._step.result_codec.type) for step in steps] == [("quote", Trip), ("Quote", Trip)]
 
@@ -180,7 +172,7 @@ def test_external_step_without_a_call_is_refused_with_the_remedy() -> None:
 
     saga: Any = Saga("book-trip", input=Trip)
     for function in (pay_trip, with_default, swapped):
-        with pytest.raises(TypeError, match=r"\(call, run\)`. If the call .* pass `idempotent=True`"):
+        with pytest.raises(TypeError, match=r"\(call, run\)`"):
             saga.external()(function)
 
 
@@ -208,8 +200,6 @@ def test_external_steps_with_long_names_get_different_actions() -> None:
         (lambda saga: saga.external(), "call, run"),
         (lambda saga: saga.external()(book_trip).compensate, "call, run, result"),
         (lambda saga: saga.external()(book_trip).cancel_pending, "call, run"),
-        (lambda saga: saga.external(idempotent=True), "run"),
-        (lambda saga: saga.external(idempotent=True)(pay_trip).compensate, "run"),
     ],
 )
 def test_wrong_function_is_refused_where_it_is_declared(decorator: Callable[..., Any], parameters: str) -> None:

@@ -229,13 +229,13 @@ async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
     async with running_scheduler(sagas=[saga]) as harness:
         harness.shop.errors["deduct.do"] = UnavailableError("closed")
         harness.start("o1", saga=saga)
-        await advance_time(harness.clock, 9.9, tick_seconds=0.3)
+        await advance_time(harness.clock, 4.8, tick_seconds=0.3)
         assert len(harness.shop.calls) == 1
         await advance_time(harness.clock, 30, tick_seconds=0.5)
         first, second, *_ = harness.shop.attempts
         assert (first.number, second.number) == (1, 2)
         assert first.deadline.at == 5.0
-        assert second.deadline.at - first.deadline.at >= 10.0
+        assert second.deadline.at - first.deadline.at >= 5.0
 
 
 async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
@@ -446,6 +446,34 @@ async def test_a_short_wait_beyond_the_limit_is_an_ordinary_failed_attempt() -> 
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 20, tick_seconds=1)
         assert harness.shop.calls.count("o1 charge.do") == saga.step("charge").retry.attempts_max
+
+
+async def test_retries_are_spread_out_and_an_abort_ends_the_backoff() -> None:
+    saga = SagaPlan("checkout", (step("deduct"), replace(step("charge"), retry=RetryPolicy(5, 40, 40))))
+    ids = [f"o{number}" for number in range(20)]
+    async with running_scheduler(sagas=[saga]) as harness:
+        harness.shop.errors["charge.do"] = UnavailableError("connection refused")
+        harness.start(*ids, saga=saga)
+        await advance_time(harness.clock, 30, tick_seconds=1)
+        attempts = [harness.shop.calls.count(f"{saga_id} charge.do") for saga_id in ids]
+        assert set(attempts) == {1, 2}
+        for saga_id in ids:
+            harness.scheduler.request_cancel(saga_id, "withdrawn")
+        await advance_time(harness.clock, 2, tick_seconds=1)
+        assert [state.outcome for _, state in harness.stopped] == ["compensated"] * len(ids)
+        assert [harness.shop.calls.count(f"{saga_id} charge.do") for saga_id in ids] == attempts
+
+
+async def test_no_retry_follows_the_rejection_of_a_parallel_step() -> None:
+    retries = {"deduct": RetryPolicy(5, 0.2, 0.2), "charge": RetryPolicy(5, 1, 1)}
+    saga = SagaPlan("checkout", tuple(replace(step(name), group="both", retry=retries[name]) for name in retries))
+    async with running_scheduler(sagas=[saga]) as harness:
+        harness.shop.errors |= dict.fromkeys(("deduct.do", "charge.do"), UnavailableError("connection refused"))
+        harness.start("o1", saga=saga)
+        await run_until_idle()
+        harness.shop.errors["deduct.do"] = RejectedError("sold out", is_stored=True)
+        await advance_time(harness.clock, 2)
+        assert (len(harness.stopped), harness.shop.calls.count("o1 charge.do")) == (1, 1)
 
 
 async def test_a_new_owner_obeys_a_logged_request_to_wait() -> None:

@@ -201,8 +201,8 @@ def test_local_steps_run_with_aggregates_and_external_steps_do_not() -> None:
     async def strike(tx: Transaction, run: SagaRun[Application], line: Note) -> None:
         (await tx.load(Ledger, "main")).record(Note(f"struck {line.text}"))
 
-    @saga.external(idempotent=True, compensate=False)
-    async def mail(run: SagaRun[Application]) -> None:
+    @saga.external(compensate=False)
+    async def mail(call: ExternalCall, run: SagaRun[Application]) -> None:
         raise AssertionError("a simulation must not call an outside system")
 
     @saga.pivot
@@ -325,3 +325,19 @@ def test_lazy_condition_or_key_is_refused(option: str, function: Any) -> None:
 def test_wrong_argument_is_refused_with_the_remedy(call: Callable[[Any], object], value: object, remedy: str) -> None:
     with pytest.raises((TypeError, ValueError), match=remedy):
         call(value)
+
+
+@pytest.mark.parametrize(
+    ("is_tcc", "failures", "state"),
+    [
+        (False, [UnavailableError("down")] * 250, "completed"),
+        (False, [UnavailableError("down")] * 350, "compensated"),
+        (False, [UnavailableError("wait", retry_after_seconds=400)], "completed"),
+        (True, [UnavailableError("wait", retry_after_seconds=6)], "completed"),
+        (True, [UnavailableError("wait", retry_after_seconds=12)], "compensated"),
+    ],
+)
+def test_each_step_has_its_own_time_limit_until_a_hold_would_expire(is_tcc: bool, failures: Any, state: str) -> None:
+    saga, action = Saga("patient", input=Application), Action("bank", "reserve", request=Application)
+    results = {saga.step(action, lambda run: run.input, name=name): [*failures, None] for name in "abc"}
+    assert simulate(saga.as_tcc() if is_tcc else saga, Application(), results=results).state == state

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from fastapi import Security
 
 from dockyard import ExternalCall, IdempotencyKey, RejectedError, Saga, SagaRun, Service, Transaction, anonymous
-from lab.benchmarks.peers.checkout_steps import COMMAND, CONFIRMED, DEFAULT, FORM, REJECTED, CheckoutSteps
+from lab.benchmarks.peers.checkout_steps import COMMAND, CONFIRMED, DIRECT, FORM, REJECTED, CheckoutSteps
 
 WAIT_TIMEOUT_SECONDS = 30
 STATUS_BY_SAGA_STATE = {"completed": CONFIRMED, "compensated": REJECTED}
@@ -29,10 +29,10 @@ steps = CheckoutSteps()
 
 async def run_step(name: str, order: Order) -> None:
     if not await steps.run(name, order.number):
-        raise RejectedError("the carrier rejected the shipment", code="shipment-rejected", is_stored=True)
+        raise RejectedError("the carrier rejected the shipment", code="shipment-rejected")
 
 
-def add_default_step(name: str, compensation: str = "") -> None:
+def add_step(name: str, compensation: str = "") -> None:
     @checkout.external(name=name, compensate=bool(compensation))
     async def step(call: ExternalCall, run: SagaRun[Order]) -> None:
         await run_step(name, run.input)
@@ -44,20 +44,7 @@ def add_default_step(name: str, compensation: str = "") -> None:
             await run_step(compensation, run.input)
 
 
-def add_idempotent_step(name: str, compensation: str = "") -> None:
-    @checkout.external(name=name, compensate=bool(compensation), idempotent=True)
-    async def step(run: SagaRun[Order]) -> None:
-        await run_step(name, run.input)
-
-    if compensation:
-
-        @step.compensate
-        async def undo(run: SagaRun[Order]) -> None:
-            await run_step(compensation, run.input)
-
-
-form = os.environ.get(FORM, DEFAULT)
-add_step = add_default_step if form == DEFAULT else add_idempotent_step
+form = os.environ.get(FORM, DIRECT)
 add_step("reserve", "release")
 add_step("authorize", "void")
 add_step("ship")

@@ -476,6 +476,8 @@ PARTICIPANTS = (
         kind text COLLATE "C",
         argument bytea NOT NULL,
         attempted boolean NOT NULL,
+        -- The attempts that have begun, and are not known to have had no effect.
+        attempts_in_doubt int NOT NULL DEFAULT 1,
         created_at timestamptz NOT NULL DEFAULT now(),
         -- These four columns are NULL unless the call is pending.
         pending_since timestamptz,

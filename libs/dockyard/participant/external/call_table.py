@@ -13,19 +13,17 @@ from msgspec.structs import replace
 from opentelemetry.trace import get_current_span
 from sqlalchemy import text
 
-from dockyard.batching.batcher import Batcher
-from dockyard.context.framework_context import SHORT_LOCK_TIMEOUT_SECONDS, FrameworkContext, write_own_rows
 from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
 from dockyard.db.connection import Connection, Rows
-from dockyard.errors import LockTimeoutError, NotRepeatableError
+from dockyard.errors import NotRepeatableError
 from dockyard.execution_mode import ExecutionMode
 from dockyard.idempotency.barrier import BarrierKey, Operation
 from dockyard.idempotency.fingerprints import Fingerprint
-from dockyard.idempotency.postgres_barrier import may_be_purged_sql
 from dockyard.idempotency.results import NO_EFFECT, PendingAnswer, StoredResult
 from dockyard.jobs.table import RESTART_SQL
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.external.failures import NotProcessedError
 from dockyard.participant.external.plan import ActionStatus, CallKind, StepState
 from dockyard.participant.holds import step_columns
 from dockyard.payloads import to_safe_text
@@ -54,14 +52,10 @@ COLUMNS = f"""
     CASE open_attempts WHEN 0 THEN 'infinity' ELSE extract(epoch FROM now() - attempted_at)::float8 END,
     coalesce(extract(epoch FROM now() - first_attempted_at)::float8, '-infinity'), reference,
     coalesce(extract(epoch FROM throttled_until - now())::float8, 0),
-    coalesce(extract(epoch FROM now() - failed_at)::float8, 0)
-"""  # noqa: S608  # Only a constant is interpolated.
-_ADD_JOBS = f"""
-    INSERT INTO dockyard.jobs (id, kind, key, attributes, traceparent, due_at)
-    SELECT job_id, '{KIND_PREFIX}' || action, concat_ws(' ', transaction_id, step, operation),
-           jsonb_build_object('subject', transaction_id, 'step', step, 'operation', operation), traceparent,
-           now() + make_interval(secs => :delay_seconds)
-      FROM written JOIN new USING (transaction_id, step, operation)
+    coalesce(extract(epoch FROM now() - failed_at)::float8, 0), attempts_in_doubt > 0,
+    coordinator <> '' AND NOT EXISTS (
+        SELECT FROM dockyard.barrier
+         WHERE (transaction_id, step) = (external_calls.transaction_id, external_calls.step) AND is_choreographed)
 """  # noqa: S608  # Only a constant is interpolated.
 # Restarts the jobs of the commands that wait for another call of the given steps.
 _RELEASE = f"""
@@ -107,11 +101,12 @@ UPSERT_CALLS = text(
         SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions, :traceparents, :new_attempts, CAST(:key_ages AS float8[]))
                    AS new ({_WRITTEN}, action, traceparent, new_attempts, key_age)
     ), written AS (
-        INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
-        SELECT {_WRITTEN}, action, new_attempts,
+        INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, attempts_in_doubt, first_attempted_at)
+        SELECT {_WRITTEN}, action, new_attempts, new_attempts,
                CASE WHEN attempted OR key_age > 0 THEN now() - make_interval(secs => key_age) END FROM new
         ON CONFLICT (transaction_id, step, operation) DO UPDATE
            SET (kind, argument, attempted) = (excluded.kind, excluded.argument, excluded.attempted),
+               attempts_in_doubt = external_calls.attempts_in_doubt + excluded.attempts_in_doubt,
                open_attempts = excluded.open_attempts + CASE
                    WHEN external_calls.attempted_at > now() - make_interval(secs => :attempt_seconds)
                    THEN external_calls.open_attempts ELSE 0 END,
@@ -119,39 +114,21 @@ UPSERT_CALLS = text(
                attempted_at = CASE excluded.open_attempts WHEN 0 THEN external_calls.attempted_at ELSE now() END
         RETURNING transaction_id, step, operation, job_id
     )
-    {_ADD_JOBS} ON CONFLICT DO NOTHING
+    INSERT INTO dockyard.jobs (id, kind, key, attributes, traceparent, due_at)
+    SELECT job_id, '{KIND_PREFIX}' || action, concat_ws(' ', transaction_id, step, operation),
+           jsonb_build_object('subject', transaction_id, 'step', step, 'operation', operation), traceparent,
+           now() + make_interval(secs => :delay_seconds)
+      FROM written JOIN new USING (transaction_id, step, operation)
+    ON CONFLICT DO NOTHING
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*_WRITTEN_PARAMETERS, *integer_arrays("new_attempts"))
-# Claims the keys of the actions that have no record yet, and begins their first attempts. It skips the others.
-# This statement and the next have cached plans. Their conditions allow only lookups by key, however small a table is.
-BEGIN_NEW_CALLS = text(
-    f"""
-    WITH new AS (
-        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions, :traceparents) AS new ({_WRITTEN}, action, traceparent)
-         WHERE (SELECT set_config('lock_timeout', '{SHORT_LOCK_TIMEOUT_SECONDS} s', true)) IS NOT NULL
-           AND NOT {may_be_purged_sql("transaction_id")} AND (
-               SELECT true FROM dockyard.barrier
-                WHERE (transaction_id, step, operation) = (new.transaction_id, new.step, 'do')) IS NULL
-    ), claimed AS (
-        INSERT INTO dockyard.barrier
-               (transaction_id, step, operation, fingerprint, inserted_by, mode, action, coordinator)
-        SELECT transaction_id, step, 'do', fingerprint, 'do', mode, action, coordinator FROM new
-         ORDER BY transaction_id COLLATE "C", step COLLATE "C"
-        ON CONFLICT DO NOTHING RETURNING transaction_id, step
-    ), written AS (
-        INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, first_attempted_at)
-        SELECT {_WRITTEN}, action, 1, now() FROM new JOIN claimed USING (transaction_id, step)
-        RETURNING transaction_id, step, operation, job_id
-    ), jobs AS ({_ADD_JOBS})
-    SELECT transaction_id, step FROM written
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*_WRITTEN_PARAMETERS)
 # Replaces unfinished calls with their results, and makes the commands due that have waited for them.
 # It locks each step and then its call, as `LOCK_UNFINISHED` does.
 # The coordinator of a call that was pending or has failed must be told, because its saga may be waiting or parked. A
 # call that an event has started publishes its result instead. The retention period of such a call's idempotency record
 # starts again, because the call may have been unfinished for longer.
-_END_CALLS = """
+END_CALLS = text(
+    f"""
     WITH ended AS MATERIALIZED (
         SELECT given.*, calls.coordinator, pending_since, pending_message, job_id,
                greatest(pending_until, CASE WHEN failed_at IS NOT NULL
@@ -162,8 +139,8 @@ _END_CALLS = """
          CROSS JOIN LATERAL (
                SELECT calls.* FROM dockyard.barrier JOIN dockyard.external_calls AS calls USING (transaction_id, step)
                 WHERE (transaction_id, step, barrier.operation, calls.operation)
-                    = (given.transaction_id, given.step, 'do', given.operation) AND {condition}
-                  FOR UPDATE OF barrier, calls {waiting}) AS calls
+                    = (given.transaction_id, given.step, 'do', given.operation)
+                  FOR UPDATE OF barrier, calls) AS calls
     ), deleted AS (
         DELETE FROM dockyard.external_calls AS calls USING ended
          WHERE (calls.transaction_id, calls.step, calls.operation) = (ended.transaction_id, ended.step, ended.operation)
@@ -171,7 +148,7 @@ _END_CALLS = """
     ), finished AS (
         DELETE FROM dockyard.jobs WHERE id = ANY(ARRAY(SELECT job_id FROM ended))
     ), released AS (
-        {release} AND id <> ALL(ARRAY(SELECT job_id FROM ended))
+        {_RELEASE.format(steps="ended")} AND id <> ALL(ARRAY(SELECT job_id FROM ended))
     ), stored AS (
         UPDATE dockyard.barrier
            SET result = CASE barrier.operation WHEN ended.operation THEN ended.result ELSE barrier.result END,
@@ -191,13 +168,8 @@ _END_CALLS = """
         ON CONFLICT DO NOTHING
     )
     SELECT transaction_id, step, operation, pending_since, pending_message FROM ended
-"""
-END_CALLS, END_SIMPLE_CALLS = (
-    text(_END_CALLS.format(condition=condition, waiting=waiting, release=_RELEASE.format(steps="ended"))).bindparams(
-        *text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results")
-    )
-    for condition, waiting in (("true", ""), ("pending_since IS NULL", "SKIP LOCKED"))
-)
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results"))
 RELEASE_WAITING = text(
     _RELEASE.format(steps="unnest(:transaction_ids, :steps) AS ended (transaction_id, step)")
 ).bindparams(*text_arrays("transaction_ids", "steps"))
@@ -206,6 +178,7 @@ RECORD_FAILURE = text(
     WITH call AS (
         UPDATE dockyard.external_calls
            SET failed_at = now(), open_attempts = greatest(open_attempts - :ended, 0),
+               attempts_in_doubt = attempts_in_doubt - :not_processed,
                throttled_until = now() + make_interval(secs => nullif(CAST(:wait_seconds AS float8), 0))
          WHERE (transaction_id, step, operation) = (:transaction_id, :step, :operation) RETURNING job_id
     )
@@ -234,6 +207,8 @@ class UnfinishedCall:
         reference: What the first pending answer has stored for the polls.
         throttled_seconds: If positive, the outside system has asked that no attempt begins for this long.
         failure_age_seconds: The time since the last failed attempt, or 0.
+        is_in_doubt: True if an earlier attempt is in flight, or may have had an effect. No later failure clears that.
+        has_saga: True if a coordinator has sent the command, and repeats it for as long as it wants the result.
     """
 
     command: ActionCommand
@@ -250,6 +225,13 @@ class UnfinishedCall:
     reference: str = ""
     throttled_seconds: float = 0.0
     failure_age_seconds: float = 0.0
+    is_in_doubt: bool = False
+    has_saga: bool = False
+
+    @property
+    def is_unprocessed(self) -> bool:
+        """True for an action or a try that has certainly had no effect so far."""
+        return self.command.operation is Operation.DO and not self.is_in_doubt
 
     @property
     def success(self) -> StoredResult:
@@ -276,41 +258,8 @@ class StepRecords:
             status = ActionStatus.REJECTED if result.code else ActionStatus.SUCCEEDED
         started = {operation: call.kind for operation, call in self.calls.items() if call.kind is not None}
         is_pending = any(call.is_pending for call in self.calls.values())
-        return StepState(status, self.is_held, Operation.UNDO in self.results, started, is_pending)
-
-
-class CallWriter:
-    """The writer of the intents and results that need no transaction, for all external actions of a service.
-
-    Each is one statement, which concurrent calls share. That needs no opt-in, because no application code runs.
-
-    Attributes:
-        intents: Begins a new action. Its result is False if the step has a record, or may be about to get one.
-        results: Stores a call's result. Its result is False if the call is locked, was pending or has finished.
-    """
-
-    def __init__(self, context: FrameworkContext) -> None:
-        self._context = context
-        self.intents: Batcher[UnfinishedCall, bool] = Batcher(
-            "intents of outside calls", self._begin, key=lambda call: call.command.step_key
-        )
-        self.results: Batcher[tuple[ActionCommand, StoredResult], bool] = Batcher(
-            "results of outside calls", self._end, key=lambda item: item[0].step_key
-        )
-
-    async def _begin(self, calls: Sequence[UnfinishedCall]) -> list[bool]:
-        values: dict[str, Any] = {**_call_columns(calls), "attempted": [True] * len(calls)}
-        values["delay_seconds"] = self._context.settings.recovery_min_age_seconds
-        try:
-            begun = set(map(tuple, await write_own_rows(self._context, BEGIN_NEW_CALLS, values)))
-        except LockTimeoutError:  # Another transaction is claiming one of the keys, which must not delay the others.
-            begun = set()
-        return [call.command.step_key in begun for call in calls]
-
-    async def _end(self, results: Sequence[tuple[ActionCommand, StoredResult]]) -> list[bool]:
-        rows = await write_own_rows(self._context, END_SIMPLE_CALLS, _result_columns(dict(results)))
-        ended = _to_pending_answers(rows)
-        return [command.key in ended for command, _ in results]
+        is_unprocessed = any(call.is_unprocessed for call in self.calls.values())
+        return StepState(status, self.is_held, Operation.UNDO in self.results, started, is_pending, is_unprocessed)
 
 
 async def lock_steps(connection: Connection, commands: Sequence[ActionCommand]) -> None:
@@ -396,6 +345,7 @@ async def record_failure(connection: Connection, key: BarrierKey, error: Excepti
         "step": key.step,
         "operation": key.operation.value,
         "ended": int(ends_attempt),
+        "not_processed": int(isinstance(error, NotProcessedError)),
         "wait_seconds": requested_wait_seconds(error),
         "final_error": to_safe_text(error.message) if isinstance(error, NotRepeatableError) else "",
     }

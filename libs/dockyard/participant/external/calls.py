@@ -2,8 +2,8 @@
 
 import dataclasses
 import math
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 from msgspec.structs import replace
@@ -11,8 +11,6 @@ from msgspec.structs import replace
 from dockyard.batching.single_flight import SingleFlight
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import (
-    DEFAULT_RETRY_AFTER_SECONDS,
-    DockyardError,
     HandlerTimeoutError,
     InDoubtError,
     ManualActionRequiredError,
@@ -27,11 +25,12 @@ from dockyard.handlers.signatures import name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import Outcome, StoredResult, encode_result, to_stored
-from dockyard.participant.action_command import ActionCommand, outcome_listeners
-from dockyard.participant.external.call_table import CallWriter, UnfinishedCall, record_failure
+from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.external.call_table import UnfinishedCall, record_failure
+from dockyard.participant.external.failures import NotProcessedError, reporting_in_doubt, watching_requests
 from dockyard.participant.external.functions import DeclaredFunctions, decode_argument, identify_call
 from dockyard.participant.external.pending import check_pending
-from dockyard.participant.external.plan import CallKind
+from dockyard.participant.external.plan import FORWARD_KINDS, CallKind
 from dockyard.participant.external.transactions import (
     Answer,
     AttemptRunning,
@@ -43,8 +42,7 @@ from dockyard.participant.external.transactions import (
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.process.failpoints import failpoint
 from dockyard.request.metadata import collect_failed_attempts, current_request, use_request_metadata
-from dockyard.resilience.failure_classification import describe_without_text, throttled_error, to_outage
-from dockyard.telemetry.logs import get_logger
+from dockyard.resilience.failure_classification import CALL_FAILED, throttled_error
 from dockyard.telemetry.tracing import use_context
 
 # Responses arrive one by one. While other calls are in flight, a group waits up to this long for more results, so that
@@ -54,8 +52,6 @@ FINISH_LINGER_SECONDS = 0.008
 CANCEL_DELAY_SECONDS = 1.0
 # How often a command looks whether the attempt that it waits for has ended.
 IN_FLIGHT_POLL_SECONDS = 0.5
-
-log = get_logger(__name__)
 
 
 def call_failpoints(service: str) -> tuple[str, str]:
@@ -70,17 +66,14 @@ class ExternalExecutor:
         context: The running service.
         functions: What the service has declared.
         has_hooks: True if a hook may run in the transaction of an intent or a result. Otherwise these are batched
-            without `group_commit`, and usually need only one statement.
-        is_private: True if no choreography rule can run the action, and wait for its result.
+            without `group_commit`.
 
     Attributes:
         functions: What the service has declared.
         recorder: Writes the intents and results.
     """
 
-    def __init__(
-        self, context: FrameworkContext, functions: DeclaredFunctions, *, has_hooks: bool, is_private: bool
-    ) -> None:
+    def __init__(self, context: FrameworkContext, functions: DeclaredFunctions, *, has_hooks: bool) -> None:
         self.recorder = CallRecorder(functions)
         self._answered_at: dict[CallKind | None, float] = {}
         self._context = context
@@ -91,8 +84,6 @@ class ExternalExecutor:
         self._single_flight: SingleFlight[StoredResult] = SingleFlight(name)
         context.on_drain(self._drain)
         self._two_phase = TwoPhaseResource(context, name, self.recorder.vote)
-        self._writer = None if has_hooks else context.get(CallWriter)
-        self._listeners = None if is_private else context.get(outcome_listeners)
         group_commit = functions.options.group_commit or not has_hooks
         self._begins: Executor[ActionCommand, Progress] = Executor(
             context, f"begin {name}", partial(self.recorder.begin, will_call=True), group_commit=group_commit
@@ -104,6 +95,7 @@ class ExternalExecutor:
             group_commit=group_commit,
             linger=lambda _, waited_seconds: FINISH_LINGER_SECONDS - waited_seconds if self._calls_in_flight else 0.0,
         )
+        self._drops = Executor(context, f"drop {name}", self.recorder.drop, group_commit=group_commit)
 
     async def execute(self, command: ActionCommand, deadline_at: float) -> Outcome:
         """Execute a command, including its part in two-phase commit."""
@@ -127,6 +119,38 @@ class ExternalExecutor:
         key = command.key, command.mode, command.coordinator or command.claim_request.fingerprint.stored
         return await self._single_flight.run(key, partial(self._run, command, deadline_at))
 
+    async def call_unrecorded(
+        self,
+        call: UnfinishedCall,
+        ends_at: float,
+        can_log: Callable[[StoredResult], bool],
+        record: Callable[[], Awaitable[object]],
+    ) -> StoredResult:
+        """Attempt a call whose intent is a saga's log. Unless that can take the answer, `record` the call first.
+
+        Raises:
+            NotProcessedError: If the attempt has had no effect, and has left no record. `run` has the other errors.
+        """
+        answer: StoredResult | Exception
+        try:
+            answer = await self._call(call, math.inf, ends_at)
+        except NotProcessedError:
+            raise
+        except Exception as error:  # noqa: BLE001  # It is raised below.
+            answer = error
+        if isinstance(answer, StoredResult) and can_log(answer):
+            return answer
+        with reporting_in_doubt(call.command.action.name, call.command.transaction_id):
+            await record()
+            async with self._recording_failure(call.command, ends_at):
+                if not isinstance(answer, Answer):
+                    raise answer
+                return await self._finish(CompletedCall(call, answer))
+
+    async def drop(self, action: ActionCommand) -> None:
+        """Reject an action without calling it, unless an attempt may have had an effect."""
+        await self._drops.submit(action, key=action.step_key)
+
     def has_answered(self, call: UnfinishedCall, since: float) -> bool:
         """Return whether a call's function has worked for any call since a monotonic time."""
         return self._answered_at.get(self._function_for(call), -math.inf) > since
@@ -140,8 +164,10 @@ class ExternalExecutor:
 
     async def _run(self, command: ActionCommand, deadline_at: float) -> StoredResult:
         with use_context(command.trace_context):
-            ends_at = self._end_of_new_attempt()
-            progress = await self._begin(command, deadline_at)
+            ends_at = self.end_of_new_attempt()
+            progress = await self._begins.submit(
+                command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
+            )
             if isinstance(progress, Exception):
                 raise progress
             with reporting_in_doubt(command.action.name, command.transaction_id):
@@ -150,7 +176,7 @@ class ExternalExecutor:
                 while isinstance(progress, Waiting | AttemptRunning):
                     await self._wait(command, progress)
                     # The wait may have used up the caller's time, and a call that is cut short stays in doubt.
-                    deadline_at, ends_at = math.inf, self._end_of_new_attempt()
+                    deadline_at, ends_at = math.inf, self.end_of_new_attempt()
                     progress = await self._begins.submit(command, key=command.step_key)
                 if isinstance(progress, Exception):
                     raise progress
@@ -158,28 +184,13 @@ class ExternalExecutor:
                     return await self._attempt(progress, deadline_at, ends_at)
                 return progress
 
-    async def _begin(self, command: ActionCommand, deadline_at: float) -> Progress:
-        is_action = command.operation is Operation.DO and command.mode is ExecutionMode.IMMEDIATE
-        may_be_new = is_action and not command.is_choreographed  # A rule has already recorded its intent.
-        if self._writer and may_be_new and not self._is_draining:
-            call = UnfinishedCall(command, CallKind.EXECUTE, command.action.request_codec.encode(command.request))
-            if await self._writer.intents.submit(call, deadline=deadline_at):
-                return call
-        return await self._begins.submit(
-            command, key=command.step_key, deadline_at=deadline_at, caller_seconds=command.caller_seconds
-        )
-
     async def _finish(self, completed: CompletedCall) -> StoredResult:
-        command, answer = completed.call.command, completed.result
-        writer = self._writer if completed.hold is None and not self._listeners else None
-        if writer and isinstance(answer, StoredResult) and await writer.results.submit((command, answer)):
-            return answer
-        answer = await self._finishes.submit(completed, key=command.step_key)
+        answer = await self._finishes.submit(completed, key=completed.call.command.step_key)
         if isinstance(answer, PendingError):
             raise answer
         return answer
 
-    def _end_of_new_attempt(self) -> float:
+    def end_of_new_attempt(self) -> float:
         """Return the monotonic time by which an attempt that begins now must end, because another may then begin."""
         seconds = self.functions.attempt_seconds_max + self._context.settings.breakpoint_seconds
         return math.inf if self.functions.concurrent_attempts else self._context.clock.monotonic() + seconds
@@ -192,6 +203,8 @@ class ExternalExecutor:
                 raise UnavailableError(
                     f"an attempt of {command.action.name} is in flight, and this replica is stopping"
                 )
+        elif progress.should_drop:
+            await self.drop(progress.blocker)
         elif progress.is_parked:
             raise _parked_error(command.action.name)
         elif progress.is_pending:
@@ -296,14 +309,19 @@ class ExternalExecutor:
         deadline_at = min(deadline_at, now + key_seconds, now + timeout_seconds + settings.breakpoint_seconds)
         argument = decode_argument(command, call.kind, call.argument)
         work = partial(function, identify_call(call), argument)
+        is_watched = self.functions.http_client_only and call.kind in FORWARD_KINDS
         self._calls_in_flight += 1
         try:
-            with use_request_metadata(replace(current_request(), deadline=deadline_at)):
+            with (
+                use_request_metadata(replace(current_request(), deadline=deadline_at)),
+                watching_requests(name, http_client_only=is_watched, is_in_doubt=call.is_in_doubt) as requests,
+            ):
+                requests.can_be_aborted = is_watched and bool(command.coordinator) and not call.is_in_doubt
                 value = await run_handler(
                     settings, None, Invocation(name, work, timeout_seconds + CANCEL_DELAY_SECONDS)
                 )
         except (TimeoutError, HandlerTimeoutError) as error:
-            raise InDoubtError(f"{name} timed out; retry the same command") from error
+            raise InDoubtError(f"{name} timed out; retry the same command", code=CALL_FAILED) from error
         finally:
             self._calls_in_flight -= 1
         if command.operation is Operation.DO:
@@ -317,29 +335,3 @@ def _parked_error(action: str) -> InDoubtError:
         f"the outside call of {action} is parked for an operator: see `dockyard dead-letters list`",
         code=NotRepeatableError.default_code,
     )
-
-
-@contextmanager
-def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
-    """Convert every error to `InDoubtError`, for a command that has begun, or to a subclass if it is not transient.
-
-    Any other class would tell the caller that the command has no effect, but recovery will complete it. The text of
-    another library's error may quote the request, and is left out.
-    """
-    try:
-        yield
-    except InDoubtError:
-        raise
-    except DockyardError as error:
-        is_transient = isinstance(error, UnavailableError) and not isinstance(error, HandlerTimeoutError)
-        # Always set a retry delay: it shows the caller that a dependency is failing, not this command.
-        seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
-        error_class = InDoubtError if is_transient else ManualActionRequiredError
-        raise error_class(error.message, code=error.code, retry_after_seconds=seconds) from error
-    except Exception as error:
-        if outage := to_outage(error):
-            raise outage from error
-        log.exception("external action failed", extra={"action": action, "transaction_id": transaction_id})
-        raise ManualActionRequiredError(
-            f"{describe_without_text(error)} in {action}; see the service's log", code="internal"
-        ) from error

@@ -119,6 +119,7 @@ class DeclaredFunctions:
         find_purged_result: Rebuilds the action's result after its idempotency record was purged.
         concurrent_attempts: True if a call may be repeated while an earlier attempt may be in flight.
         key_lifetime: How long after its first attempt a call may be repeated. None for no limit.
+        http_client_only: True if the action and its try have no effect but their requests through `http_client`.
         prefetch: Loads the rows for the hooks of a group.
         on_pending: The hook that commits with the first pending answer.
     """
@@ -130,6 +131,7 @@ class DeclaredFunctions:
     find_purged_result: Callable[[Transaction], Awaitable[StoredResult]]
     concurrent_attempts: bool
     key_lifetime: timedelta | None
+    http_client_only: bool
     prefetch: PrefetchFunction[tuple[str, str]] | None = None
     on_pending: Hook[PendingError] | None = None
 
@@ -153,8 +155,8 @@ class DeclaredFunctions:
         return self.key_lifetime is not None and CallKind.POLL not in self.by_kind
 
     def key_seconds_left(self, call: UnfinishedCall) -> float:
-        """Return for how much longer a call may be repeated. A first attempt and a poll have no limit."""
-        if self.key_lifetime is None or call.kind is CallKind.POLL:
+        """Return for how much longer a call may be repeated. A poll and an unprocessed action have no limit."""
+        if self.key_lifetime is None or call.kind is CallKind.POLL or call.is_unprocessed:
             return math.inf
         return self.key_lifetime.total_seconds() - call.key_age_seconds
 

@@ -1,7 +1,8 @@
 """The pure state machine that decides which call to an outside system a command needs next.
 
 A step has at most one started call. A command that depends on an unfinished call waits for it, and the runtime repeats
-that call to learn its outcome. An action is therefore never compensated while it is in doubt.
+that call to learn its outcome. An action is therefore never compensated while it is in doubt. One that was certainly
+never processed is dropped instead.
 """
 
 from collections.abc import Mapping
@@ -25,6 +26,9 @@ class CallKind(StrEnum):
     POLL = "poll"
 
 
+FORWARD_KINDS = frozenset({CallKind.EXECUTE, CallKind.TRY})
+
+
 class ActionStatus(Enum):
     """The outcome of a step's action, according to its idempotency record."""
 
@@ -44,6 +48,7 @@ class StepState:
         is_undo_requested: True if a compensation has arrived, even one that is still waiting.
         started: The unfinished call of each operation that has one.
         is_pending: True if the outside system has accepted the action, which is in doubt until that system decides.
+        is_unprocessed: True if the action is unfinished, and no attempt is in flight or can have had an effect.
     """
 
     action: ActionStatus = ActionStatus.NOT_STARTED
@@ -51,6 +56,7 @@ class StepState:
     is_undo_requested: bool = False
     started: Mapping[Operation, CallKind] = field(default_factory=dict)
     is_pending: bool = False
+    is_unprocessed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +90,8 @@ class NoCall(Enum):
     # The action is in effect and needs no confirm.
     ALREADY_FINAL = auto()
     HOLD_NOT_FOUND = auto()
+    # The action was never processed and is no longer wanted, so it is rejected first.
+    DROP_ACTION = auto()
 
 
 Decision = StartCall | RepeatCall | WaitFor | NoCall
@@ -91,6 +99,8 @@ Decision = StartCall | RepeatCall | WaitFor | NoCall
 
 def decide(operation: Operation, mode: ExecutionMode, step: StepState, *, can_cancel_in_doubt: bool) -> Decision:
     """Decide what to do for a command that has no stored result yet."""
+    if step.is_unprocessed and (step.is_undo_requested or operation is Operation.UNDO):
+        return NoCall.DROP_ACTION
     if operation in step.started:
         return RepeatCall()
     match operation:

@@ -9,10 +9,12 @@ from contextlib import suppress
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InDoubtError, ManualActionRequiredError, NotRepeatableError, PendingError
 from dockyard.jobs.queue import FAILURES_MAX, LEASE_SECONDS_MIN, JobKind, JobQueue, UncountedError
-from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.jobs.retry_rule import OUTAGE_SECONDS_MAX, RetryPolicy
 from dockyard.jobs.table import Job
 from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall, load_calls
-from dockyard.participant.external.calls import ExternalExecutor, reporting_in_doubt
+from dockyard.participant.external.calls import ExternalExecutor
+from dockyard.participant.external.failures import reporting_in_doubt
+from dockyard.participant.external.plan import FORWARD_KINDS
 from dockyard.telemetry.tracing import restore_context
 
 CONCURRENT_CALLS_MAX = 64
@@ -31,9 +33,17 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
                 calls = await load_calls(connection, action, job.attributes["subject"], job.attributes["step"])
         if (call := calls.get(job.attributes["operation"])) is None:
             return None
-        if call.kind is None and any(
-            other.kind and (other.is_parked or not other.is_pending) for other in calls.values()
-        ):
+        if call.kind is None and any(map(_blocks_others, calls.values())):
+            return BLOCKED_CHECK_SECONDS
+        is_in_flight = call.attempt_age_seconds < executor.functions.attempt_seconds_max
+        may_be_dropped = executor.functions.http_client_only and call.kind in FORWARD_KINDS and not call.is_pending
+        if call.has_saga and is_in_flight and may_be_dropped:
+            return settings.recovery_interval_seconds  # The attempt may turn out to have had no effect.
+        if call.has_saga and call.is_unprocessed:
+            # Only its saga may attempt it, which may have decided to compensate. If the step has no compensation, a
+            # saga that gives up does not say so.
+            if call.failure_age_seconds > OUTAGE_SECONDS_MAX:
+                await executor.drop(call.command)
             return BLOCKED_CHECK_SECONDS
         call.command.trace_context = restore_context(job.traceparent)
         failed_at = context.clock.monotonic() - call.failure_age_seconds
@@ -55,6 +65,11 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
         park_after_seconds=settings.call_park_after_seconds,
     )
     context.get(JobQueue).declare(kind)
+
+
+def _blocks_others(call: UnfinishedCall) -> bool:
+    """Return whether a waiting command can neither drop nor cancel a call."""
+    return call.kind is not None and not call.is_unprocessed and (call.is_parked or not call.is_pending)
 
 
 def _attribute(error: InDoubtError, call: UnfinishedCall, *, others_succeed: bool) -> InDoubtError:

@@ -37,6 +37,8 @@ from dockyard.transaction import Transaction
 # What an outside system has answered.
 Answer = StoredResult | PendingError
 
+DROPPED = StoredResult(code="call-had-no-effect", message="the outside call was never processed, and has been dropped")
+
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
@@ -47,12 +49,14 @@ class Waiting:
         is_pending: True if the blocker is a pending action.
         cancellation: The call that asks the outside system to cancel the blocker. It has no row of its own.
         is_parked: True if the blocker or its cancellation is parked.
+        should_drop: True if the blocker is an action to drop. It may be the waiting command itself.
     """
 
     blocker: ActionCommand
     is_pending: bool = False
     cancellation: UnfinishedCall | None = None
     is_parked: bool = False
+    should_drop: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +150,15 @@ class CallRecorder:
         await self._notify(unit, {command: answer for command, answer in answers.items() if command not in known})
         return list(answers.values())
 
+    async def drop(self, unit: UnitOfWork, actions: Sequence[ActionCommand]) -> list[None]:
+        """Reject those of the actions that are still unprocessed, which blocks their keys and runs their hooks."""
+        await call_table.lock_steps(unit.connection, actions)
+        steps = await call_table.load_steps(unit.connection, actions)
+        calls = [call for records in steps.values() for call in records.calls.values() if call.is_unprocessed]
+        rejection = structs.replace(DROPPED, finished_at=unit.context.clock.now())
+        await self.finish(unit, [CompletedCall(call, rejection) for call in calls])
+        return [None] * len(actions)
+
     async def vote(self, unit: UnitOfWork, command: ActionCommand) -> tuple[Outcome, bool]:
         """Record the confirm of a held action in the transaction that two-phase commit will prepare.
 
@@ -202,6 +215,8 @@ class CallRecorder:
                 )
                 is_parked = blocker.is_parked or (is_retry and records.calls[command.operation].is_parked)
                 return Waiting(blocker.command, blocker.is_pending, cancellation if cancel_first else None, is_parked)
+            case NoCall.DROP_ACTION:
+                return Waiting(records.calls[Operation.DO].command, should_drop=True)
             case NoCall.HOLD_NOT_FOUND:
                 return HOLD_NOT_FOUND
             case NoCall.ALREADY_FINAL:
@@ -237,7 +252,7 @@ class CallRecorder:
                 calls.append(item)
                 if item.kind is CallKind.CANCEL_IN_DOUBT and Operation.DO in stored_calls:
                     ended[stored_calls[Operation.DO].command] = CANCELLED_IN_DOUBT
-            elif isinstance(item, Waiting):
+            elif isinstance(item, Waiting) and not is_stored:
                 calls.append(UnfinishedCall(command))
             elif isinstance(item, StoredResult):
                 (ended if is_stored else immediate)[command] = item

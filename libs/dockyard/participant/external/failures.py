@@ -1,0 +1,112 @@
+"""The rules that decide what the error of an outside call means: no effect, a rejection, or doubt. See ADR 12."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import httpx
+
+from dockyard.errors import (
+    DEFAULT_RETRY_AFTER_SECONDS,
+    DockyardError,
+    HandlerTimeoutError,
+    InDoubtError,
+    ManualActionRequiredError,
+    RejectedError,
+    UnavailableError,
+    list_errors,
+)
+from dockyard.http.client_errors import HttpInDoubtError, HttpNotDeliveredError
+from dockyard.request.sent_requests import SentRequests, track_requests
+from dockyard.resilience.failure_classification import (
+    CALL_FAILED,
+    EARLIER_ATTEMPT_IN_DOUBT,
+    describe_without_text,
+    requested_wait_seconds,
+    throttled_error,
+    to_outage,
+)
+from dockyard.telemetry.logs import get_logger
+
+log = get_logger(__name__)
+
+
+class NotProcessedError(UnavailableError):
+    """An error for an attempt of which every request was either not sent, or answered with 429."""
+
+
+@contextmanager
+def watching_requests(name: str, *, http_client_only: bool, is_in_doubt: bool) -> Iterator[SentRequests]:
+    """Watch the requests of one attempt of the function `name`, and convert its error if they prove it harmless.
+
+    Args:
+        name: For messages.
+        http_client_only: True if the function has no effect but its requests. Otherwise they prove nothing.
+        is_in_doubt: True if an earlier attempt may have had an effect.
+
+    Raises:
+        NotProcessedError: If this attempt has certainly had no effect.
+        RejectedError: If a `TaskGroup` has wrapped it, and no other task can have had an effect.
+    """
+    with track_requests() as requests:
+        try:
+            yield requests
+        except Exception as error:
+            errors = [item for item in list_errors(error) if not _is_not_processed(item)]
+            if http_client_only and not requests.tasks and not errors:
+                requests.is_closed = True
+                cause = _to_dockyard_error(max(list_errors(error), key=requested_wait_seconds))
+                seconds = cause.retry_after_seconds
+                raise NotProcessedError(cause.message, code=cause.code, retry_after_seconds=seconds) from error
+            is_rejected = errors and all(isinstance(item, RejectedError) for item in errors)
+            if not (is_rejected and isinstance(error, ExceptionGroup)):
+                raise
+            if http_client_only and not is_in_doubt and requests.are_all_rejected:
+                requests.is_closed = True
+                raise errors[0] from error
+            raise ManualActionRequiredError(
+                f"a task of {name} was rejected, but another may have had an effect: make each call a step of its own,"
+                " or catch the rejection with `except*` and raise it again if the other calls only read"
+            ) from error
+
+
+def _is_not_processed(error: BaseException) -> bool:
+    """Return whether an error is the framework's HTTP client's report of a request without an effect."""
+    if not isinstance(error, httpx.HTTPStatusError):
+        return isinstance(error, HttpNotDeliveredError)
+    is_from_our_client = EARLIER_ATTEMPT_IN_DOUBT in error.response.extensions
+    return is_from_our_client and error.response.status_code == httpx.codes.TOO_MANY_REQUESTS
+
+
+def _to_dockyard_error(error: BaseException) -> DockyardError:
+    seconds = requested_wait_seconds(error)
+    return error if isinstance(error, DockyardError) and not seconds else throttled_error(seconds)
+
+
+@contextmanager
+def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
+    """Convert every error to `InDoubtError`, for a command that has begun, or to a subclass if it is not transient.
+
+    Any other class would tell the caller that the command needs no compensation. The text of another library's error
+    may quote the request, and is left out.
+    """
+    try:
+        yield
+    except DockyardError as error:
+        if error.code == "breaker-open" and (seconds := requested_wait_seconds(error)):
+            raise throttled_error(seconds) from error
+        if isinstance(error, HttpInDoubtError) and error.code in {InDoubtError.default_code, "deadline-exceeded"}:
+            raise InDoubtError(error.message, code=CALL_FAILED) from error  # No response, as in an outage.
+        if isinstance(error, InDoubtError):
+            raise
+        if not isinstance(error, UnavailableError) or isinstance(error, HandlerTimeoutError):
+            raise ManualActionRequiredError(error.message, code=error.code) from error
+        # A retry delay shows the caller that a dependency is failing, not this command.
+        seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
+        raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error
+    except Exception as error:
+        if outage := to_outage(error):
+            raise outage from error
+        log.exception("external action failed", extra={"action": action, "transaction_id": transaction_id})
+        raise ManualActionRequiredError(
+            f"{describe_without_text(error)} in {action}; see the service's log", code="internal"
+        ) from error

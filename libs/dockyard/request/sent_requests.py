@@ -1,0 +1,63 @@
+"""The requests that one attempt of an outside call has made, which tell whether it may have had an effect."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+from dockyard.errors import RejectedError, UnavailableError
+
+
+class SentRequests:
+    """The requests of a function and its tasks that a server may process, each represented by the task that made it.
+
+    Attributes:
+        tasks: Has a task once for each such request.
+        is_closed: True once the function has been found to have had no effect. No request can follow.
+        can_be_aborted: True if a coordinator may drop the call for as long as no request is processed.
+    """
+
+    def __init__(self) -> None:
+        self.tasks: list[asyncio.Task[object] | None] = []
+        self.is_closed = self.can_be_aborted = False
+
+    @property
+    def are_all_rejected(self) -> bool:
+        """True if each request was made by a task that has ended with `RejectedError`."""
+        return all(
+            task and task.done() and not task.cancelled() and isinstance(task.exception(), RejectedError)
+            for task in self.tasks
+        )
+
+
+_current: ContextVar[SentRequests | None] = ContextVar("sent requests", default=None)
+
+
+@contextmanager
+def track_requests() -> Iterator[SentRequests]:
+    """Yield the record of the requests that the block and its tasks make with the framework's clients."""
+    token = _current.set(requests := SentRequests())
+    try:
+        yield requests
+    finally:
+        _current.reset(token)
+
+
+def begin_request() -> Callable[[], None]:
+    """Count a request before it is sent. Call the returned function if the server has certainly not processed it.
+
+    Raises:
+        UnavailableError: In a task that has outlived a function without an effect, as `asyncio.gather` allows.
+    """
+    if (requests := _current.get()) is None:
+        return lambda: None
+    if requests.is_closed:
+        raise UnavailableError("the outside call that started this task has ended", code="deadline-exceeded")
+    requests.tasks.append(task := asyncio.current_task())
+    return lambda: requests.tasks.remove(task)
+
+
+def should_leave_wait_to_saga() -> bool:
+    """Return whether a client must not obey `Retry-After` by itself, because an abort could not end that wait."""
+    requests = _current.get()
+    return requests is not None and requests.can_be_aborted and not requests.tasks
