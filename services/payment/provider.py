@@ -304,8 +304,11 @@ def _translate_client_error(error: Exception) -> DockyardError:
     if not isinstance(error, DockyardError) or error.code == InDoubtError.default_code:
         return InDoubtError(str(error), code=RESPONSE_LOST)
     error_class = InDoubtError if isinstance(error, InDoubtError) else HttpNotDeliveredError
-    code = PROVIDER_UNREACHABLE if error.code == "peer-unreachable" else error.code
-    return error_class(error.message, code=code, details=error.details, retry_after_seconds=error.retry_after_seconds)
+    if error.code == "peer-unreachable":
+        return error_class(error.message, code=PROVIDER_UNREACHABLE, retry_after_seconds=error.retry_after_seconds)
+    return error_class(
+        error.message, code=error.code, details=error.details, retry_after_seconds=error.retry_after_seconds
+    )
 
 
 def _charge_path(charge_id: str) -> str:

@@ -58,8 +58,8 @@ def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]
     yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)
     # The other steps of a `parallel` block follow its holds, which may otherwise split the block.
     groups = {step.group: _first_phase(step, variant).group for step in held if step.group}
-    for step in before:
-        yield _first_phase(step, variant) if step in held else replace(step, group=groups.get(step.group, step.group))
+    before = [step if step in held else replace(step, group=groups.get(step.group, step.group)) for step in before]
+    yield from (_first_phase(step, variant) if step in held else step for step in before)
     yield from _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
     yield from (_second_phase(step, variant.mode, declaration.completion_retry) for step in held)
     yield from after

@@ -199,6 +199,30 @@ async def test_no_replica_repeats_a_call_before_the_time_that_the_outside_system
         await second.execute(CALL, "t1", Rooms())
 
 
+@pytest.mark.parametrize("table", ["barrier", "external_calls"])
+async def test_a_locked_call_delays_no_other_result(hotels_url: str, table: str) -> None:
+    gate = Gate()
+    async with run_caller(hotels_url, gate.wait) as hotels, asyncio.TaskGroup() as group:  # type: ignore[arg-type]
+        locked, free = (group.create_task(hotels.execute(CALL, name, Rooms())) for name in ("locked", "free"))
+        await gate.until_reached(2)
+        async with hotels.locking(f"SELECT FROM dockyard.{table} WHERE transaction_id = 'locked' FOR UPDATE"):
+            gate.opened.set()
+            await free
+            await hotels.wait_for_lock_waiter()
+        await locked
+        assert await hotels.rows("SELECT count(result) FROM dockyard.barrier") == [(2,)]
+
+
+async def test_a_key_that_is_being_claimed_fails_no_other_intent(hotels_url: str) -> None:
+    async def call(call: ExternalCall, rooms: Rooms) -> None: ...
+
+    claim = "INSERT INTO dockyard.barrier VALUES ('locked', 'call', 'do', '', NULL, 'undo')"
+    async with run_caller(hotels_url, call) as hotels, asyncio.TaskGroup() as group, hotels.locking(claim):
+        group.create_task(together(hotels.execute(CALL, "locked", Rooms())))
+        await asyncio.sleep(0)
+        await hotels.execute(CALL, "free", Rooms())
+
+
 async def test_no_call_begins_after_the_drain(hotels_url: str) -> None:
     async def call(call: ExternalCall, rooms: Rooms) -> None: ...
 

@@ -412,7 +412,7 @@ async def test_a_charge_stays_open_while_the_provider_is_unreachable_until_it_is
             assert (await execute_batch(payment, build_command("t1")))[0].endswith(" IN_DOUBT")
             await execute_batch(payment, build_command("t1", UNDO))
             assert await execute_batch(payment, build_command("t1")) == ["call-had-no-effect"]
-            assert await payment.rows("SELECT status FROM payments") == [("voided",)]
+            assert await rows(database, "SELECT status FROM payments") == [("voided",)]
             assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (504, "provider-unreachable")
 
 

@@ -23,7 +23,7 @@ MUTANTS = (
         "libs/dockyard/saga/step_invoker.py",
         "step.continues_if_rejected and entry.is_stored",
         "step.continues_if_rejected",
-        (f"{BATCHES}::test_a_rejection_that_is_not_stored_fails_the_saga",),
+        (f"{BATCHES}::test_another_error_of_a_participant_fails_the_saga_at_once",),
     ),
     Mutant(
         "a saga does not wait for the holder of its key",
