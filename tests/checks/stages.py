@@ -145,8 +145,7 @@ SLOW_STAGES = (
     Stage(
         "once-only",
         "Plain handlers, with a kill, a pause, an abort and a lost response at every failpoint",
-        # More workers than elsewhere, and one case at a time for each: a paused replica makes a long case that is idle.
-        f"{PYTEST} --numprocesses 6 --dist load --maxschedchunk 1 tests/once_only/test_sweep.py",
+        f"{PYTEST} --numprocesses auto --dist worksteal tests/once_only/test_sweep.py",
         timeout_minutes=120,
     ),
     Stage(
