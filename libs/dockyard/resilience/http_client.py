@@ -197,7 +197,7 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
 
         try:
             response = await self._pool.send(request, on_sending, is_streamed)
-        except BaseException:
+        except BaseException:  # Includes a cancellation while the client connects.
             if not is_sent:
                 report_not_processed()
             raise
