@@ -254,6 +254,26 @@ async def test_a_server_that_hangs_leaves_the_request_in_doubt(server: ScriptedH
             await client.post("/")
 
 
+@pytest.mark.parametrize("is_connected", [False, True])
+async def test_a_process_that_was_paused_past_the_deadline_sends_nothing(
+    server: ScriptedHttpServer, is_connected: bool
+) -> None:
+    async def paused_body() -> AsyncIterator[bytes]:
+        server.clock.advance(WAIT_TIMEOUT_SECONDS)
+        yield b"charge"
+
+    async with server.client() as client:
+        if not is_connected:
+            asyncio.get_running_loop().call_soon(server.clock.advance, WAIT_TIMEOUT_SECONDS)
+        with (
+            use_request_metadata(RequestMetadata(deadline=WAIT_TIMEOUT_SECONDS)),
+            pytest.raises(HttpInDoubtError if is_connected else HttpNotDeliveredError, match="timed out"),
+        ):
+            await client.post("/", content=paused_body() if is_connected else None)
+
+    assert server.bodies == []
+
+
 async def test_a_compressed_response_is_decoded_once(server: ScriptedHttpServer) -> None:
     server.script = [status(200, body=gzip.compress(b"text"), headers={"Content-Encoding": "gzip"})]
     async with server.client() as client:

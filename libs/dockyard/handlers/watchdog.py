@@ -70,6 +70,8 @@ class Watchdog:
             HandlerAbortedError: If a handler raises something that is not an `Exception`.
         """
         task = self._loop.create_task(work)
+        # After a timeout its error is expected, so asyncio need not report it.
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
         timer = self._loop.call_later(seconds_max, self._time_out, seconds_max) if seconds_max else None
         try:
             await self._wait(task)
@@ -129,8 +131,6 @@ class Watchdog:
         self._timed_out.set_result(HandlerTimeoutError(f"{self._name} did not finish within {seconds:g} s"))
 
     async def _abandon(self, task: "asyncio.Task[Any]") -> None:
-        # Its error is expected, so asyncio need not report it.
-        task.add_done_callback(lambda _: task.cancelled() or task.exception())
         if self._connection is None:
             task.cancel()
             await asyncio.wait([task], timeout=CLEAN_UP_SECONDS)

@@ -68,7 +68,7 @@ class HttpClientConnectionPool:
 
         Args:
             request: The request to send.
-            on_sending: Called when there is a connection. From then on, the server may process the request.
+            on_sending: Called before each write. Unless it raises, the server may process the request from then on.
             is_streamed: Given the status and headers, returns whether the body is left for the caller to read.
 
         Raises:
@@ -158,6 +158,7 @@ def _open_session(connections_max: int, verify: ssl.SSLContext) -> aiohttp.Clien
     """Open a session that leaves cookies, default headers and decoding to httpx, and retries to the call policy."""
     tracing = aiohttp.TraceConfig()
     tracing.on_request_headers_sent.append(_record_sending)
+    tracing.on_request_chunk_sent.append(_record_sending)
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=connections_max, keepalive_timeout=IDLE_TIMEOUT_SECONDS, ssl=verify),
         cookie_jar=aiohttp.DummyCookieJar(),
@@ -172,8 +173,8 @@ def _open_session(connections_max: int, verify: ssl.SSLContext) -> aiohttp.Clien
 
 
 async def _record_sending(_session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
-    context.trace_request_ctx.is_sent = True
     context.trace_request_ctx.on_sending()
+    context.trace_request_ctx.is_sent = True
 
 
 async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:

@@ -55,6 +55,11 @@ class CallPolicy:
         self._read_hedger = RequestHedger(self._clock, self._budget)
         self._command_hedger = RequestHedger(self._clock, self._budget, COMMAND_HEDGE_DELAY_SECONDS)
 
+    @property
+    def seconds_left(self) -> float:
+        """The time until the current request's deadline. It is negative after that, and infinite without one."""
+        return current_request().deadline - self._clock.monotonic()
+
     async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
         """Call a dependency once, through the bulkhead and the circuit breaker. A critical request bypasses both.
 
@@ -118,7 +123,7 @@ class CallPolicy:
             work,
             idempotent=idempotent,
             attempts_max=attempts_max,
-            timeout_seconds=min(timeout_seconds, current_request().deadline - self._clock.monotonic()),
+            timeout_seconds=min(timeout_seconds, self.seconds_left),
             budget=self._budget,
             clock=self._clock,
         )

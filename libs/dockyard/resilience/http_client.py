@@ -193,6 +193,8 @@ class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
 
         def on_sending() -> None:
             nonlocal is_sent
+            if self._policy.seconds_left <= 0:  # When a paused process resumes, tasks run before their timeouts.
+                raise TimeoutError
             is_sent = call.is_in_doubt = True
 
         try:
