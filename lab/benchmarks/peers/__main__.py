@@ -1,6 +1,6 @@
 """A benchmark of the same four-step saga on Dockyard, Restate and DBOS (`make bench-peers`).
 
-Dockyard runs the saga in three forms. Each round measures every engine at each load, in alternating order.
+Dockyard runs the saga with two kinds of start. Each round measures every engine at each load, in alternating order.
 Progress goes to stderr, and a Markdown table to stdout. The benchmark fails if a response or an effect in the databases
 is wrong. See docs/performance.md.
 """
