@@ -54,7 +54,7 @@ async def outside_effects_happen_once(db: Databases) -> AsyncIterator[Violation]
 BUGS = {
     "call without a key": (CALL_WITHOUT_KEY, "booked", [], "trips trips.call.after 1"),
     "effect after the commit": (EFFECT_AFTER_COMMIT, "booked", [("booked", 0)], r"trips trips.commit.after \d"),
-    "compensation in doubt": (REJECTION_OF_A_REPEAT, "rejected", [("rejected", 1)], "insure.do 1"),
+    "compensation in doubt": (REJECTION_OF_A_REPEAT, "rejected", [("rejected", 1)], "trips trips.call.after 1"),
 }
 
 
