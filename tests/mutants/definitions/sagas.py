@@ -13,7 +13,6 @@ SCHEDULER = "tests/unit/saga/test_scheduler.py"
 COMMAND_STREAMS = "tests/integration/edge/test_command_streams.py"
 SAGA_LOG = "tests/conformance/test_saga_log.py"
 WAITING_MODEL = "tests/unit/saga/test_waiting_model.py::test_invariants_hold_in_every_reachable_state"
-WAITING_SIMULATION = "tests/simulation/test_waiting_saga_faults.py"
 ONCE_ONLY = "tests/once_only/test_sweep.py::test_a_fault_at_any_point_leaves_each_effect_once"
 BATCHES = "tests/integration/coordinator/test_batches.py"
 
@@ -149,7 +148,7 @@ MUTANTS = (
         "libs/dockyard/saga/driver.py",
         "self._cancel = stored.abort",
         "self._cancel = None",
-        (WAITING_SIMULATION,),
+        ("tests/integration/coordinator/test_waits.py::test_abort_ends_a_wait_at_once",),
     ),
     Mutant(
         "selections: a takeover compensates steps that were never selected",
