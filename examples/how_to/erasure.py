@@ -93,7 +93,7 @@ async def forget_reader(tx: Transaction, request: ErasureRequest) -> Started:
 
 @service.app.delete("/readers/me", status_code=202)
 async def delete_reader(caller: Annotated[Caller, Security(authenticate)]) -> Started:
-    return await forget_reader(ErasureRequest(caller.subject))
+    return await forget_reader(ErasureRequest(caller.subject), key=None)
 
 
 # In a real system, the second service is a package of its own.

@@ -15,6 +15,7 @@
     │   ├── OverloadedError              Too much work is queued. Retry after `retry_after_seconds`.
     │   │   └── RateLimitedError         The client is over its rate limit. Retry after `retry_after_seconds`.
     │   ├── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
+    │   ├── VersionConflictError         Another transaction has changed what this one had read. Retry.
     │   ├── UnknownContractError         This replica's release does not know the request. Retry after the rollout.
     │   └── HandlerTimeoutError          The handler was too slow, and was rolled back. Retry a few times.
     └── InDoubtError                     The outcome is unknown. Query it, or retry with the same idempotency key.
@@ -24,8 +25,9 @@ Raise them in routes, servicers and handlers: the framework converts them to HTT
 a gRPC client raises the same class again. Give an error its own `code`, as in
 `RejectedError("no room is free", code="no-rooms")`, so that programs can tell the cases apart.
 
-Import the classes from `dockyard`. It does not export the five that only the framework raises. Catch their base class,
-and read the `code`: `transaction-expired`, `rate-limited`, `database-busy`, `unknown-contract` or `handler-timeout`.
+Import the classes from `dockyard`. It does not export the six that only the framework raises. Catch their base class,
+and read the `code`: `transaction-expired`, `rate-limited`, `database-busy`, `version-conflict`, `unknown-contract` or
+`handler-timeout`.
 """
 
 import math
@@ -219,6 +221,22 @@ class LockTimeoutError(UnavailableError):
     """An error for a database lock that was not granted in time. The request had no effect and can be retried."""
 
     default_code = "database-busy"
+
+
+class VersionConflictError(UnavailableError):
+    """An error for a transaction that would have overwritten another's change.
+
+    Attributes:
+        row: Names the table's row or the aggregate.
+        read_hash: A hash of the values that were read from a table's row.
+    """
+
+    default_code = "version-conflict"
+
+    def __init__(self, message: str, *, row: str = "", read_hash: int | None = None, **kwargs: Any) -> None:
+        super().__init__(message, **kwargs)
+        self.row = row
+        self.read_hash = read_hash
 
 
 # How long work that this release cannot decode or does not know waits for another release, before its failures count.

@@ -73,6 +73,10 @@ class Transaction:
     def session(self) -> AsyncSession:
         """A SQLAlchemy session in this transaction. Do not commit or roll it back: return or raise instead.
 
+        Before it updates or deletes a row that was read without a lock, it locks the row and checks that no column has
+        changed. After a conflict, the handler runs again in a new transaction. The check does not cover raw SQL, or a
+        decision based on a row that is not written. Use `with_for_update` for those, and for a busy row.
+
         Rolling back `session.begin_nested()` undoes only SQL. It keeps timers, and published and recorded events.
         """
         return self.unit.connection.session
@@ -87,7 +91,7 @@ class Transaction:
         """A dictionary that all invocations of a group share, for example for values that one of them has read.
 
         It lasts until the transaction ends, or until the writes of an invocation are rolled back. Do not keep ORM
-        objects here: `session.get` finds them without a query, and checks that they are current. See `group_commit`.
+        objects here: `session.get` finds them without a query. See `group_commit`.
         """
         cache: dict[Hashable, Any] = self.unit.cache.setdefault(Transaction, {})
         return cache
@@ -164,15 +168,16 @@ class Transaction:
     def add(self, aggregate: Aggregate) -> None:
         """Store a new event-sourced aggregate, with the events that it records before or afterwards.
 
-        The commit fails with `ConflictError` if an aggregate of this class has the same id.
+        The commit fails with `ConflictError` if an aggregate of this class has the same id. If `load` did not find it
+        earlier in this transaction, that is a version conflict instead.
         """
         tracking.add(self, aggregate)
 
     async def load(self, cls: type[A], aggregate_id: str, *, expected_version: int | None = None) -> A:
         """Return an event-sourced aggregate. The events that it then records are stored by this transaction.
 
-        Loading takes no lock. If another transaction changes the aggregate first, the commit fails with a retryable
-        `UnavailableError` (code `version-conflict`).
+        Loading takes no lock. If another transaction changes the aggregate first, the handler runs again.
+        `Service.transaction` raises a retryable `UnavailableError` instead (code `version-conflict`).
 
         Args:
             cls: The aggregate's class.

@@ -67,7 +67,7 @@ class StartedErasure:
 
 async def erase(customer_id: str, wait_seconds: float) -> ErasureOut:
     """Start a customer's erasure unless one is in progress, and return it as `get_erasure` does."""
-    started = await start_erasure(EraseCustomer(customer_id, current_caller().subject))
+    started = await start_erasure(EraseCustomer(customer_id, current_caller().subject), key=None)
     return await get_erasure(started.erasure_id, wait_seconds)
 
 

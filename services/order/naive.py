@@ -89,9 +89,9 @@ async def _call_participants(order_id: str, checkout: CheckoutInput) -> None:
             if isinstance(request, ChargeCard):
                 request.cannot_wait = True
             await sagas.call(action, order_id, request)
-        await finish_naive_checkout(Outcome(order_id))
+        await finish_naive_checkout(Outcome(order_id), key=None)
     except RejectedError as error:
-        await finish_naive_checkout(Outcome(order_id, error))
+        await finish_naive_checkout(Outcome(order_id, error), key=None)
 
 
 def _log_abandoned(checkout: NaiveCheckout, error: str) -> None:

@@ -264,7 +264,8 @@ async def _set_status(tx: Transaction, status: PaymentStatus) -> Payment:
 @charge.prefetch
 async def load_payments(tx: Transaction, steps: Sequence[tuple[str, str]]) -> Sequence[Payment]:
     payment_ids = [derive_payment_id(transaction_id, step) for transaction_id, step in steps]
-    return (await tx.session.scalars(select(Payment).where(Payment.payment_id.in_(payment_ids)))).all()
+    query = select(Payment).where(Payment.payment_id.in_(payment_ids)).order_by(Payment.payment_id).with_for_update()
+    return (await tx.session.scalars(query)).all()
 
 
 @charge.find

@@ -63,6 +63,11 @@ def bookable_dates(today: date, booking_window_days: int) -> list[date]:
     return [today + timedelta(days=offset) for offset in range(1, booking_window_days + 1)]
 
 
+def has_room(slot: Slot, parcels: int) -> bool:
+    """Return whether a slot can take all parcels of a shipment."""
+    return slot.booked + parcels <= slot.capacity
+
+
 def choose_slot(zone: str, parcels: int, slots: Sequence[SlotT]) -> SlotT:
     """Choose among a zone's slots: the earliest day with room for all parcels, then the lowest carrier id.
 
@@ -71,7 +76,7 @@ def choose_slot(zone: str, parcels: int, slots: Sequence[SlotT]) -> SlotT:
     """
     if not slots:
         raise RejectedError(f"no carrier serves {zone}", code="zone-not-served", details={"zone": zone})
-    free = [slot for slot in slots if slot.booked + parcels <= slot.capacity]
+    free = [slot for slot in slots if has_room(slot, parcels)]
     if not free:
         last_day = max(slot.ship_date for slot in slots)
         raise RejectedError(

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date
+from itertools import product
 
 from sqlalchemy import func, select, update
 from sqlalchemy.dialects.postgresql import insert
@@ -75,33 +76,41 @@ async def find_booking(tx: Transaction) -> ShipmentBooked | None:
 
 
 @book.prefetch
-async def lock_days(tx: Transaction, requests: Sequence[BookShipment]) -> None:
-    """Lock the bookable days of the requests' zones, and keep them by zone in `session.info`.
-
-    The lock on the carriers' zones keeps other transactions from creating the same days or changing the capacity.
-    """
+async def lock_days(tx: Transaction, requests: Sequence[BookShipment]) -> Sequence[CapacityDay]:
     zones = {request.address.zone for request in requests}
-    dates = domain.bookable_dates(tx.now.date(), service.settings.booking_window_days)
-    served = await _lock_zones(tx, zones)
-    existing = await tx.session.scalars(
-        select(CapacityDay).where(CapacityDay.zone.in_(zones), CapacityDay.ship_date.in_(dates)).with_for_update()
-    )
-    known = {(day.carrier_id, day.zone, day.ship_date): day for day in existing}
-    days = tx.session.info[CapacityDay] = {zone: list[CapacityDay]() for zone in zones}
-    for offer in served:
-        days[offer.zone] += [known.get((offer.carrier_id, offer.zone, on)) or _new_day(offer, on) for on in dates]
-
-
-async def _lock_zones(tx: Transaction, zones: set[str]) -> Sequence[CarrierZone]:
-    query = select(CarrierZone).where(CarrierZone.zone.in_(zones)).order_by(CarrierZone.zone, CarrierZone.carrier_id)
+    await _lock_zones(tx, zones)
+    query = select(CapacityDay).where(CapacityDay.zone.in_(zones), CapacityDay.ship_date.in_(_bookable_dates(tx)))
     return (await tx.session.scalars(query.with_for_update())).all()
 
 
-def _new_day(offer: CarrierZone, ship_date: date) -> CapacityDay:
-    """Return a day without bookings. It is stored with its first one."""
-    return CapacityDay(
-        carrier_id=offer.carrier_id, zone=offer.zone, ship_date=ship_date, booked=0, capacity=offer.parcels_per_day
-    )
+async def _lock_zones(tx: Transaction, zones: set[str]) -> dict[str, dict[str, int]]:
+    """Lock zones once per transaction, and return the daily capacities by zone and carrier.
+
+    The lock keeps other transactions from creating the same days or changing the capacity.
+    """
+    locked: dict[str, dict[str, int]] = tx.cache.setdefault(CarrierZone, {})
+    if new := zones - locked.keys():
+        query = select(CarrierZone).where(CarrierZone.zone.in_(new)).order_by(CarrierZone.zone, CarrierZone.carrier_id)
+        offers = (await tx.session.scalars(query.with_for_update())).all()
+        for zone in new:
+            locked[zone] = {offer.carrier_id: offer.parcels_per_day for offer in offers if offer.zone == zone}
+    return locked
+
+
+async def _choose_day(tx: Transaction, zone: str, parcels: int) -> CapacityDay:
+    """Read a zone's days in order, up to the first with room. A day is stored with its first booking."""
+    capacities, days = (await _lock_zones(tx, {zone}))[zone], list[CapacityDay]()
+    for ship_date, carrier_id in product(_bookable_dates(tx), capacities):
+        key = {"carrier_id": carrier_id, "zone": zone, "ship_date": ship_date}
+        day = await tx.session.get(CapacityDay, key) or CapacityDay(**key, booked=0, capacity=capacities[carrier_id])
+        days.append(day)
+        if domain.has_room(day, parcels):
+            break
+    return domain.choose_slot(zone, parcels, days)
+
+
+def _bookable_dates(tx: Transaction) -> list[date]:
+    return domain.bookable_dates(tx.now.date(), service.settings.booking_window_days)
 
 
 async def _add_shipment(tx: Transaction, request: BookShipment, status: ShipmentStatus) -> ShipmentBooked:
@@ -113,7 +122,7 @@ async def _add_shipment(tx: Transaction, request: BookShipment, status: Shipment
     zone, parcels = request.address.zone, request.parcels or 1
     domain.check_booking(address, parcels)
     await refuse_expired_key(tx, Shipment.transaction_id)
-    day = domain.choose_slot(zone, parcels, tx.session.info[CapacityDay][zone])
+    day = await _choose_day(tx, zone, parcels)
     day.booked += parcels
     tx.session.add(day)
     shipment_id = tx.new_id("shp")

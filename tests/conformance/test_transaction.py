@@ -111,5 +111,5 @@ async def test_the_real_transaction(make_database: DatabaseFactory) -> None:
     url = await make_database("notes", seed_sql=["SELECT 1"])
     async with run_service(service, url, background_tasks=True, lease_seconds=30, **LONG_TIMEOUTS):
         for case in ACCEPTED | REFUSED:
-            status = await sagas.run(parent, Note(case), wait_seconds=WAIT_TIMEOUT_SECONDS)
+            status = await sagas.run(parent, Note(case), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
             assert status.state == ("completed" if case in ACCEPTED else "compensated"), case

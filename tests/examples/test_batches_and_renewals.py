@@ -54,7 +54,7 @@ def list_closed(batch: Batch) -> set[tuple[str, str]]:
 async def test_a_small_batch_continues_after_rejections(make_database: DatabaseFactory) -> None:
     batch, url = create_batch(20), await make_database("payouts", seed_sql=PAYOUTS_SQL)
     async with run_service(payouts.service, url, background_tasks=True, lease_seconds=30, **LONG_TIMEOUTS) as running:
-        status = await payouts.sagas.run(payouts.small_batch, batch, wait_seconds=WAIT_TIMEOUT_SECONDS)
+        status = await payouts.sagas.run(payouts.small_batch, batch, wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
         assert status.state == "completed"
         assert set(await running.rows("SELECT payout_id, code FROM failed_payouts")) == list_closed(batch)
         assert await running.rows("SELECT paid, failed FROM batches") == [(15, 5)]

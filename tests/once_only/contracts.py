@@ -1,6 +1,7 @@
 """The contracts and functions that the two services of the plain system share.
 
-Every handler and hook appends a row to the table `effects`, and none protects itself against a repeat.
+Every handler and hook appends a row to the table `effects`, and increases its service's counter without a lock. None
+protects itself against a repeat or a race.
 """
 
 import os
@@ -9,14 +10,28 @@ import socket
 import httpx
 from pydantic import BaseModel
 from sqlalchemy import text
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from dockyard import Action, ExternalCall, InDoubtError, RejectedError, Topic, Transaction
+from dockyard import Action, ExecutionMode, ExternalCall, InDoubtError, RejectedError, Topic, Transaction
 
 SEED_ENV, FAILPOINT_PORT_ENV = "PLAIN_SEED", "PLAIN_FAILPOINT_PORT"
+GROUP_COMMIT_ENV = "PLAIN_GROUP_COMMIT"
+GROUP_COMMIT = bool(os.environ.get(GROUP_COMMIT_ENV))
 CALL_TIMEOUT_SECONDS = 1.5
 LOSE_RESPONSE = b"L"
 
 INSERT_EFFECT = text("INSERT INTO effects (id, step, what) VALUES (:id, :step, :what)")
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Counter(Base):
+    __tablename__ = "counters"
+
+    name: Mapped[str] = mapped_column(primary_key=True)
+    value: Mapped[int]
 
 
 class Work(BaseModel):
@@ -52,6 +67,10 @@ STOCK = Topic("stock", events=[Stored, Refused, Released], publishers=["depot"],
 
 
 async def append(tx: Transaction, what: str, *, subject: str = "", step: str = "") -> None:
+    if tx.mode is ExecutionMode.PREPARE:  # Two prepared steps of one transaction cannot write the same row.
+        tx.session.add(Counter(name=tx.new_id("prepared"), value=1))
+    else:
+        (await tx.session.get_one(Counter, "shared")).value += 1
     await tx.session.execute(INSERT_EFFECT, {"id": subject or tx.id, "step": step or tx.step, "what": what})
 
 

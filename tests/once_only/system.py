@@ -23,7 +23,7 @@ from dockyard_cli.system import HOST, System
 from lab.drill.fault_proxy import FaultProxy
 from tests.conftest import PlatformFactory
 from tests.once_only.checker import ANNOUNCEMENT_EFFECTS, Effect, History, Receipt, StoredSaga, find_violations
-from tests.once_only.contracts import FAILPOINT_PORT_ENV, SEED_ENV
+from tests.once_only.contracts import FAILPOINT_PORT_ENV, GROUP_COMMIT_ENV, SEED_ENV
 from tests.once_only.shapes import Order, list_shapes
 from tests.temp_databases import change_schema
 from tests.waiting import work_for
@@ -45,6 +45,8 @@ ASK_TO_WAIT = {"Retry-After": "2"}
 SCHEMA = """
     CREATE TABLE effects (at timestamptz DEFAULT clock_timestamp(), id text, step text, what text);
     CREATE INDEX ON effects (id);
+    CREATE TABLE counters (name text PRIMARY KEY, value int);
+    INSERT INTO counters VALUES ('shared', 0);
     CREATE TABLE projected (at timestamptz DEFAULT clock_timestamp(), id text);
     CREATE VIEW all_effects AS TABLE effects UNION ALL SELECT at, id, '', 'projection' FROM projected;
     CREATE TABLE commits (at timestamptz, id text, decision text, status text);
@@ -57,6 +59,7 @@ SCHEMA = """
     CREATE CONSTRAINT TRIGGER record_commit AFTER UPDATE ON dockyard.sagas INITIALLY DEFERRED
        FOR EACH ROW EXECUTE FUNCTION record_commit()
 """
+COUNT_LOST_UPDATES = "SELECT count(*) - (SELECT sum(value) FROM counters) FROM all_effects"
 SELECT_SAGAS = """
     SELECT saga_id, input->>'key', coalesce(nullif(outcome, ''), status || ': ' || parked_reason),
            (SELECT entry->>'code' FROM dockyard.saga_log
@@ -139,13 +142,13 @@ class PlainSystem:
 
     platform: LocalPlatform
 
-    def __init__(self, stack: AsyncExitStack, seed: str) -> None:
+    def __init__(self, stack: AsyncExitStack, seed: str, *, group_commit: bool) -> None:
         self.shapes = list_shapes(seed)
         self.outside = OutsideApi()
         self.on_failpoint: FailpointHandler | None = None
         self.links: dict[str, FaultProxy] = {}
         self._stack = stack
-        self._variables = {SEED_ENV: seed}
+        self._variables = {SEED_ENV: seed, GROUP_COMMIT_ENV: "1" if group_commit else ""}
         self._pools: dict[str, Any] = {}
         self._client = httpx.AsyncClient(timeout=REQUEST_TIMEOUT_SECONDS)
         self._urls: dict[str, str] = {}
@@ -278,7 +281,8 @@ class PlainSystem:
         effects = [*(Effect(*row) for row in await self._fetch("TABLE all_effects")), *self.outside.journal.values()]
         sagas = {row[0]: StoredSaga(*row) for row in await self._fetch(SELECT_SAGAS)}
         history = History(self.shapes, self._receipts, self._announcements, effects, sagas, self.outside.requests)
-        new = [violation for violation in find_violations(history) if violation not in self._reported]
+        lost = [f"a counter has lost {count} updates" for (count,) in await self._fetch(COUNT_LOST_UPDATES) if count]
+        new = [violation for violation in (*lost, *find_violations(history)) if violation not in self._reported]
         self._reported.update(new)
         return new
 
@@ -299,10 +303,12 @@ def other_desk(replica: str) -> str:
 
 
 @asynccontextmanager
-async def run_plain_system(start_platform: PlatformFactory, seed: str = "") -> AsyncIterator[PlainSystem]:
+async def run_plain_system(
+    start_platform: PlatformFactory, seed: str = "", *, group_commit: bool = False
+) -> AsyncIterator[PlainSystem]:
     """Run the system with the sagas of a seed. After the block, the audit and the checker must find nothing."""
     async with AsyncExitStack() as stack:
-        system = PlainSystem(stack, seed)
+        system = PlainSystem(stack, seed, group_commit=group_commit)
         await system.start(start_platform)
         try:
             yield system

@@ -1,6 +1,7 @@
 """Random histories of the plain system: many generated sagas at once, under overlapping faults.
 
-A seed fixes the declarations, the orders and the faults, but not the timing of the processes.
+A seed fixes the declarations, the orders and the faults, but not the timing of the processes. With an odd seed, the
+handlers use group commit.
 """
 
 import asyncio
@@ -78,7 +79,7 @@ async def run_round(system: PlainSystem, choices: random.Random) -> None:
 @pytest.mark.parametrize("seed", range(SEED, SEED + max(1, round(SECONDS / SECONDS_PER_SEED))))
 async def test_a_random_history_leaves_each_effect_once(start_platform: PlatformFactory, seed: int) -> None:
     choices, clock = random.Random(seed), SystemClock()  # noqa: S311
-    async with run_plain_system(start_platform, str(seed)) as system:
+    async with run_plain_system(start_platform, str(seed), group_commit=bool(seed % 2)) as system:
         await system.add_links()
         ends_at = clock.monotonic() + min(SECONDS, SECONDS_PER_SEED)
         for number in count(1):

@@ -154,3 +154,20 @@ async def test_a_call_that_only_got_429_is_dropped(start_platform: PlatformFacto
         for name in CALL_SHAPES:
             await Trial(system, f"{name}-throttled").run()
         assert await system.find_new_violations() == []
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("run", ["tcc-rejected", "background"])
+async def test_a_kill_in_a_group_leaves_each_effect_once(start_platform: PlatformFactory, run: str) -> None:
+    async with run_plain_system(start_platform, group_commit=True) as system:
+        assert await sweep(system, run, "kill")
+
+
+@pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
+async def test_all_runs_at_once_lose_no_update(start_platform: PlatformFactory, group_commit: bool) -> None:
+    async with run_plain_system(start_platform, group_commit=group_commit) as system, system.working() as group:
+        for replica in ("desk", "desk-2"):
+            for order in RUNS.values():
+                group.create_task(
+                    system.place(system.new_receipt(order), replica) if order else system.announce(replica)
+                )

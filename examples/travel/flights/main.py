@@ -28,7 +28,7 @@ async def put_flight(flight_id: str, body: FlightIn) -> FlightIn:
 
 
 async def book(tx: Transaction, request: SeatRequest, status: str) -> Reservation:
-    # The row lock keeps other replicas from selling the same seats.
+    # Bookings run concurrently. With the row lock they wait in turn; without it, the loser of a race runs again.
     flight = await tx.session.get(Flight, request.flight_id, with_for_update=True)
     if flight is None or flight.booked + request.seats > flight.seats:
         raise RejectedError(f"flight {request.flight_id} has too few free seats", code="no-seats")

@@ -27,7 +27,7 @@ async def put_hotel(hotel_id: str, body: HotelIn) -> HotelIn:
 
 
 async def book(tx: Transaction, request: RoomRequest, status: str) -> Reservation:
-    # The row lock keeps other replicas from selling the same rooms.
+    # Bookings run concurrently. With the row lock they wait in turn; without it, the loser of a race runs again.
     hotel = await tx.session.get(Hotel, request.hotel_id, with_for_update=True)
     if hotel is None or hotel.booked + request.rooms > hotel.rooms:
         raise RejectedError(f"hotel {request.hotel_id} has too few free rooms", code="no-rooms")

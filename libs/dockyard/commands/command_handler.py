@@ -126,7 +126,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         self._in_progress: dict[str, BarrierClaimRequest] = {}
 
     async def __call__(
-        self, request: RequestT, *arguments: Never, key: str | None = None, fingerprint: object = None
+        self, request: RequestT, *arguments: Never, key: str | None, fingerprint: object = None
     ) -> ResultT:
         """Run the command, and return the handler's result once it has committed.
 
@@ -135,7 +135,8 @@ class CommandHandler(Generic[RequestT, ResultT]):
             *arguments: None. A command takes no `tx`, because it has its own transaction.
             key: The client's idempotency key. A later request from the same caller with the same key gets the first
                 one's result or `RejectedError`, and the handler does not run. Any other error leaves the key unused.
-                Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`.
+                Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, or longer with `keep_keys`. With None, every call
+                runs the handler.
             fingerprint: The content that must be equal in requests with one key: a payload, or a tuple of payloads and
                 plain values. Defaults to the request. Pass it if the request has parts that differ between retries,
                 such as a new id. With a key from `IdempotencyKey`, the same HTTP request always counts as a retry.
@@ -157,7 +158,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         return (await self.execute(request, key=key, fingerprint=fingerprint)).value
 
     async def execute(
-        self, request: RequestT, *, key: str | None = None, fingerprint: object = None
+        self, request: RequestT, *, key: str | None, fingerprint: object = None
     ) -> CommandResult[ResultT]:
         """Run the command, and also report whether the result is a replay. See `__call__`."""
         name = name_of(self.function)

@@ -91,7 +91,9 @@ class UnitOfWork:
 
 
 @asynccontextmanager
-async def open_unit(context: FrameworkContext, *, wait_for_locks: bool = True) -> AsyncIterator[UnitOfWork]:
+async def open_unit(
+    context: FrameworkContext, *, wait_for_locks: bool = True, is_background: bool = False
+) -> AsyncIterator[UnitOfWork]:
     """Open a unit of work that commits when the block ends, and rolls back if the block raises.
 
     Raises:
@@ -99,7 +101,8 @@ async def open_unit(context: FrameworkContext, *, wait_for_locks: bool = True) -
         InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
     """
     before_commit, after_commit = commit_failpoints(context.name)
-    async with (context.database if wait_for_locks else context.short_lock_database).transaction() as connection:
+    database = context.database if wait_for_locks else context.short_lock_database
+    async with database.transaction(is_background=is_background) as connection:
         unit = UnitOfWork(context, connection)
         try:
             yield unit

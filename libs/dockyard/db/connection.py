@@ -10,7 +10,6 @@ import asyncpg
 from sqlalchemy import TextClause, event, exc
 from sqlalchemy.engine import ExecutionContext, RootTransaction
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
-from sqlalchemy.orm import Session
 
 from dockyard.clock import SystemClock
 from dockyard.db import _sql_fast_path as fixed
@@ -73,7 +72,7 @@ class Connection:
         self._transaction: RootTransaction | None = None
         self._savepoint: AsyncTransaction | None = None
         self._session: AsyncSession | None = None
-        self._ended_sessions: list[Session] = []
+        self._ended_sessions: list[HandlerSession] = []
         self._is_streaming = self._is_interrupted = False
         self._prepare_as = ""
         self._used_at = _monotonic()
@@ -86,13 +85,15 @@ class Connection:
 
         It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes.
         After `session.rollback()` nothing more can be written; use `session.begin_nested()` to undo only a part.
-        A query with `with_for_update` refreshes the objects that it locks.
+        A query with `with_for_update` refreshes the objects that it locks. `Transaction.session` describes the check
+        of the others.
         """
         if self._session is None:
             self._join_sqlalchemy()
             self._session = AsyncSession(
                 self._pooled,
                 sync_session_class=HandlerSession,
+                guard=self.guard,
                 expire_on_commit=False,
                 join_transaction_mode="rollback_only",
             )
@@ -113,16 +114,30 @@ class Connection:
         """Whether the transaction ends with PREPARE TRANSACTION."""
         return bool(self._prepare_as)
 
+    async def flush(self) -> None:
+        """Write the session's changed objects."""
+        innermost = self._savepoint or self._transaction
+        if self._pooled.closed or (innermost is not None and not innermost.is_active):
+            raise RuntimeError(
+                "this transaction has ended or was rolled back, for example by `session.close()` or a failed flush;"
+                " use `session.begin_nested()` to recover from a database error"
+            )
+        for _ in range(FLUSHES_MAX):
+            if self._session is None or not self.handler_session.has_unflushed_changes:
+                return
+            await self._session.flush()
+        raise RuntimeError(f"a flush listener is still changing objects after {FLUSHES_MAX} flushes")
+
     async def end_session(self) -> None:
         """Flush the session. The next use of `session` gets a new one, which has no objects."""
-        await self._flush()
+        await self.flush()
         if self._session is not None:
-            self._ended_sessions.append(self._session.sync_session)
+            self._ended_sessions.append(self.handler_session)
         self._session = None
 
     async def reset_settings(self) -> None:
         """Undo every `SET` and `SET LOCAL` of the application."""
-        await self._flush()
+        await self.flush()
         await self._before_statement()
         with self._using_driver():
             await self._driver.execute(f"RESET ROLE; RESET ALL; {self._settings_sql}")
@@ -247,7 +262,7 @@ class Connection:
         Raises:
             InDoubtError: If the connection was lost after the commit may have been sent.
         """
-        await self._flush()
+        await self.flush()
         self._check_ended_sessions()
         self.guard.raise_refusal()
         self._refuse_statements()
@@ -323,22 +338,9 @@ class Connection:
     def _is_in_use(self) -> bool:
         return not self._driver.is_closed() and bool(self._driver.is_in_transaction())
 
-    async def _flush(self) -> None:
-        innermost = self._savepoint or self._transaction
-        if self._pooled.closed or (innermost is not None and not innermost.is_active):
-            raise RuntimeError(
-                "this transaction has ended or was rolled back, for example by `session.close()` or a failed flush;"
-                " use `session.begin_nested()` to recover from a database error"
-            )
-        for _ in range(FLUSHES_MAX):
-            if self._session is None or not _has_unflushed_changes(self._session.sync_session):
-                return
-            await self._session.flush()
-        raise RuntimeError(f"a flush listener is still changing objects after {FLUSHES_MAX} flushes")
-
     def _check_ended_sessions(self) -> None:
         """Raise `RuntimeError` if an object was changed after the end of its session, which would lose the change."""
-        if any(map(_has_unflushed_changes, self._ended_sessions)):
+        if any(session.has_unflushed_changes or session.has_evicted_changes for session in self._ended_sessions):
             raise RuntimeError(
                 "an object was changed after its handler's session had ended; do not keep ORM objects between"
                 " invocations, but get them from `tx.session` in each"
@@ -361,7 +363,7 @@ class Connection:
                         raise ConnectionLostError(str(error)) from error
 
     async def _before_fixed_statement(self, sql: str) -> None:
-        await self._flush()
+        await self.flush()
         await self._before_statement(sql)
         metrics.DATABASE_STATEMENTS.inc()
         self._note_raw_statement()
@@ -388,7 +390,6 @@ class Connection:
             raise ConnectionLostError("the connection was closed")
         self._dbapi.run_async(lambda _: self._before_statement(statement))
         if self._session is not None and not self.handler_session.is_flushing:
-            self.handler_session.require_flushed()
             # A common table expression may write.
             if not context.execution_options.get(IS_QUERY) or statement.startswith("WITH"):
                 self._note_raw_statement()
@@ -402,10 +403,6 @@ class Connection:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""
         if self._has_begun and not (self.guard.has_ended or self.is_closed):
             self._dbapi.run_async(lambda _: self._send("ROLLBACK AND CHAIN"))
-
-
-def _has_unflushed_changes(session: Session) -> bool:
-    return bool(session.new or session.dirty or session.deleted)
 
 
 def _failed_transaction_error() -> exc.DBAPIError:

@@ -5,7 +5,7 @@ See docs/postgresql.md.
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,13 +29,14 @@ from dockyard.db.errors import (
     translate_errors,
 )
 from dockyard.db.transaction_guard import is_inside_transaction, refuse_inside_transaction
-from dockyard.errors import InDoubtError, UnavailableError, ceil_ms
+from dockyard.errors import InDoubtError, OverloadedError, UnavailableError, ceil_ms
 from dockyard.request.metadata import current_request
 from dockyard.telemetry import metrics
 
 # How much longer than a statement's timeout the client waits for a server or network that has stopped responding.
 RESPONSE_MARGIN_SECONDS = 2.0
 POOL_TIMEOUT_SECONDS = 5.0
+BACKGROUND_SHARE = 0.75
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
 IDLE_SECONDS_MAX = 30.0
 
@@ -137,6 +138,7 @@ class Database:
         if rebuild_schema:
             self._settings_sql += "; " + PREPEND_SCHEMA.format(quote_literal(rebuild_schema))
         self._timeouts = timeouts
+        self._background_slots = asyncio.Semaphore(max(2, int(pool_size * BACKGROUND_SHARE)))
         self._stale_before = 0.0
         self._loop: asyncio.AbstractEventLoop | None = None
         self.engine = create_async_engine(
@@ -156,14 +158,17 @@ class Database:
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(self._connections_in_use)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Connection]:
+    async def transaction(self, *, is_background: bool = False) -> AsyncIterator[Connection]:
         """Run the block in one database transaction: commit when it ends, roll back if it raises.
+
+        Args:
+            is_background: True if no client waits for it. Such transactions leave a quarter of the pool to the others.
 
         Raises:
             UnavailableError: If nothing was committed. Retry.
             InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
         """
-        async with self.read() as connection:
+        async with self._background_slot() if is_background else nullcontext(), self.read() as connection:
             connection.begin()
             yield connection
             await connection.commit()
@@ -234,6 +239,18 @@ class Database:
     async def close(self) -> None:
         """Close the idle connections of the database pool."""
         await self.engine.dispose()
+
+    @asynccontextmanager
+    async def _background_slot(self) -> AsyncIterator[None]:
+        try:
+            async with asyncio.timeout(POOL_TIMEOUT_SECONDS):
+                await self._background_slots.acquire()
+        except TimeoutError:
+            raise OverloadedError(f"background work has all of its connections to database {self.name}") from None
+        try:
+            yield
+        finally:
+            self._background_slots.release()
 
     async def _connect(self) -> "asyncpg.Connection[Any]":
         try:

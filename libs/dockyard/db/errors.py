@@ -48,7 +48,7 @@ def translate_errors(name: str) -> Iterator[None]:
 
 def _translate(name: str, error: BaseException) -> DockyardError | None:
     state, cause = sqlstate(error), _driver_error(error)
-    if isinstance(cause, TimeoutError) or isinstance(error.__cause__, TimeoutError):
+    if is_unanswered(error):
         return UnavailableError(f"database {name} does not respond")
     if is_connection_lost(error):
         return UnavailableError(f"the connection to database {name} was lost")
@@ -61,6 +61,11 @@ def _translate(name: str, error: BaseException) -> DockyardError | None:
     if state.startswith((READ_ONLY, *EXHAUSTED_STATES)):
         return UnavailableError(f"database {name} cannot complete the transaction: {cause.args[0]}")
     return None
+
+
+def is_unanswered(error: BaseException) -> bool:
+    """Return whether the driver has stopped waiting for the response to a statement."""
+    return isinstance(_driver_error(error), TimeoutError) or isinstance(error.__cause__, TimeoutError)
 
 
 def is_connection_lost(error: BaseException) -> bool:

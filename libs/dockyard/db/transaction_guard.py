@@ -25,7 +25,7 @@ class TransactionGuard:
     def __init__(self) -> None:
         self.has_ended = False
         self._depth = 0
-        self._refusal: RuntimeError | None = None
+        self._refusal: Exception | None = None
 
     @property
     def is_active(self) -> bool:
@@ -53,8 +53,12 @@ class TransactionGuard:
 
     def refuse(self, attempt: str, remedy: str) -> None:
         """Record and raise the `RuntimeError` for an attempt, such as "wait for a saga"."""
-        self._refusal = RuntimeError(f"cannot {attempt} inside a transaction: {remedy}")
-        raise self._refusal
+        self.fail(RuntimeError(f"cannot {attempt} inside a transaction: {remedy}"))
+
+    def fail(self, error: Exception) -> None:
+        """Raise an error, and record it as a refusal."""
+        self._refusal = error
+        raise error
 
     def check_statement(self, sql: str) -> None:
         """Refuse SQL that would end the transaction."""

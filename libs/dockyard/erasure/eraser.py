@@ -140,7 +140,7 @@ class Eraser:
         await self._wait_for_readers(request.subject)
         # A handler that had read the data may have passed it on meanwhile.
         await self._erase_unfinished_work(request.subject)
-        async with open_unit(self._context) as unit:
+        async with open_unit(self._context, is_background=True) as unit:
             await self._erase_copies(Transaction(unit, request.subject), request)
             plain_events = await unit.connection.scalar(COUNT_PLAIN_EVENTS, subject)
         failpoint(after_function)

@@ -86,7 +86,7 @@ class ProjectionUpdater:
         return page, quarantine
 
     async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
-        async with self._database.transaction() as connection:
+        async with self._database.transaction(is_background=True) as connection:
             advanced = await self._advance_in(connection, apply)
             if advanced[0].events:
                 failpoint(f"projection.before-commit:{self._name}")
@@ -150,7 +150,7 @@ class ProjectionUpdater:
 
     async def _retry_quarantined(self) -> None:
         """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
-        async with self._database.transaction() as connection:
+        async with self._database.transaction(is_background=True) as connection:
             position, _ = await self._lock_checkpoint(connection)
             due = await connection.execute(
                 self._statement(SELECT_DUE), {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX}

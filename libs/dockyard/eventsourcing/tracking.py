@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.errors import ConflictError, DockyardError, NotFoundError, UnavailableError
+from dockyard.errors import ConflictError, DockyardError, NotFoundError, VersionConflictError
 from dockyard.eventsourcing.aggregate import (
     Aggregate,
     advance,
@@ -62,6 +62,7 @@ class _Tracked:
     def __init__(self) -> None:
         self.aggregates: dict[tuple[type[Aggregate], str], Any] = {}
         self.changes: dict[type[Aggregate], dict[str, _PendingEvents]] = {}
+        self.not_found: set[tuple[type[Aggregate], str]] = set()
 
 
 def add(tx: "Transaction", aggregate: Aggregate) -> None:
@@ -108,6 +109,7 @@ async def load(tx: "Transaction", cls: type[A], aggregate_id: str, expected_vers
     await prefetch(tx.unit, cls, [aggregate_id])
     aggregate: A | DockyardError | None = _get_tracked(tx.unit).aggregates.get((cls, aggregate_id))
     if aggregate is None:
+        _get_tracked(tx.unit).not_found.add((cls, aggregate_id))
         raise not_found_error(cls, aggregate_id)
     if isinstance(aggregate, DockyardError):
         raise aggregate
@@ -131,7 +133,7 @@ async def _replace_damaged(unit: UnitOfWork, damaged: A) -> A:
         raise aggregate
     if change is not None:
         if aggregate.version != change.expected_version:
-            raise _conflict_error(change)
+            raise _conflict_error(unit, change)
         for schema, payload, *_ in change.encoded:
             advance(aggregate, definition_of(cls).events.decode(schema.name, schema.version, payload.decode()))
         change.aggregate = aggregate
@@ -199,7 +201,7 @@ async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_Pen
     positions = await store.append(definition_of(cls).name, requests)
     for change in changes:
         if change.aggregate.id not in positions:
-            raise _conflict_error(change)
+            raise _conflict_error(unit, change)
         change.aggregate.position = positions[change.aggregate.id]
     snapshots = {change.aggregate.id: change.snapshot for change in changes if change.snapshot}
     if (codec := definition_of(cls).snapshots) and snapshots:
@@ -214,10 +216,14 @@ def _on_commit(context: FrameworkContext, cls: type[Aggregate], written: Sequenc
         listener(written)
 
 
-def _conflict_error(change: _PendingEvents) -> DockyardError:
-    if change.expected_version == 0:
+def _conflict_error(unit: UnitOfWork, change: _PendingEvents) -> DockyardError:
+    """Return the error for a failed append. A handler that has looked for its new aggregate finds it when repeated."""
+    cls, aggregate_id = type(change.aggregate), change.aggregate.id
+    if change.expected_version == 0 and (cls, aggregate_id) not in _get_tracked(unit).not_found:
         return _already_exists_error(change.aggregate)
-    return UnavailableError(f"{change.aggregate.id} was modified concurrently; retry", code="version-conflict")
+    return VersionConflictError(
+        f"{aggregate_id} was modified concurrently; retry", row=f"{cls.__name__} {aggregate_id}"
+    )
 
 
 def _already_exists_error(aggregate: Aggregate) -> ConflictError:

@@ -3,7 +3,7 @@
     BEGIN;  claim the key;  the handler's statements;  store the result;  COMMIT
 
 A rejection rolls that transaction back. A second one claims the key again, and stores the rejection unless a duplicate
-or a compensation has come first. See ADR 18.
+or a compensation has come first. A transaction that has lost a race for a row or an aggregate is repeated. See ADR 18.
 """
 
 import asyncio
@@ -12,12 +12,13 @@ import math
 import re
 from bisect import insort
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from contextvars import Context
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Generic, TypeVar
 
+import tenacity
 from opentelemetry import context as otel_context
 from sqlalchemy.exc import StatementError
 
@@ -31,6 +32,7 @@ from dockyard.errors import (
     LockTimeoutError,
     OverloadedError,
     UnavailableError,
+    VersionConflictError,
     check_timeout,
 )
 from dockyard.handlers.invocations import InvocationRefusedError
@@ -55,6 +57,11 @@ QUEUE_SECONDS_MAX = 5.0
 QUEUE_TIMEOUT = "queue-timeout"
 # The least time for which an invocation waits for another turn, after its group has failed or it has met a locked row.
 REQUEUE_SECONDS_MIN = 0.1
+# How often a transaction is repeated after a version conflict, and the delays between those repeats.
+CONFLICT_REPEATS_MAX = 20
+CONFLICT_BACKOFF = tenacity.wait_random_exponential(multiplier=0.005, max=0.25)
+# A repeat reads the winner's change. After this many in a row that read the same values, there was no winner.
+IDENTICAL_CONFLICTS_MAX = 8
 
 log = get_logger(__name__)
 
@@ -101,21 +108,38 @@ class _Ticket(Generic[ItemT]):
     Attributes:
         deadline_at: The monotonic time after which it is not begun.
         request: The caller's request. If its client has disconnected, the invocation is not begun either.
+        respond_by: The monotonic time after which it is neither begun nor repeated, so that its caller learns that.
         timeout: Runs only while it is queued.
+        conflict: The error of the last race that it has lost.
     """
 
     item: ItemT
     deadline_at: float
     request: RequestMetadata
+    respond_by: float
     timeout: asyncio.Timeout = field(default_factory=lambda: asyncio.timeout(None))
     task: asyncio.Task[object] = field(init=False)
     is_queued: bool = True
     expires_at: float = math.inf
+    conflict: VersionConflictError | None = None
+    identical_conflicts: int = 0
 
     def queue(self, until: float) -> None:
         """Wait for a turn until a monotonic time."""
         self.is_queued, self.expires_at = True, min(until, self.deadline_at)
         self.timeout.reschedule(asyncio.get_running_loop().time() + self.expires_at - MONOTONIC())
+
+    def queue_after(self, conflict: VersionConflictError) -> None:
+        """Wait for a turn to repeat the transaction. Raises `RuntimeError` if that conflicts with itself."""
+        is_identical = self.conflict and conflict.read_hash and conflict.read_hash == self.conflict.read_hash
+        self.identical_conflicts = self.identical_conflicts + 1 if is_identical else 0
+        if self.identical_conflicts >= IDENTICAL_CONFLICTS_MAX:
+            raise RuntimeError(
+                "the handler writes an object whose row its own SQL, a trigger or a cascade has changed;"
+                " refresh the object first, or read it with `with_for_update`"
+            ) from conflict
+        self.conflict = conflict
+        self.queue(min(MONOTONIC() + QUEUE_SECONDS_MAX, self.respond_by))
 
     def begin(self) -> bool:
         """End the wait, unless it has timed out or the caller has gone. Return whether the invocation has begun."""
@@ -134,6 +158,9 @@ class _MainPoolShares:
         self.row_waiters_max = max(1, self.first_attempts_max - 1)
         self.first_attempts = asyncio.Semaphore(self.first_attempts_max)
         self.row_waiters = asyncio.Semaphore(self.row_waiters_max)
+        # Of all jobs, in either pool.
+        self.job_first_attempts = asyncio.Semaphore(max(2, self.first_attempts_max))
+        self.job_row_waiters = asyncio.Semaphore(max(1, self.row_waiters_max - 1))
 
 
 class Executor(Generic[ItemT, OutcomeT]):
@@ -143,7 +170,7 @@ class Executor(Generic[ItemT, OutcomeT]):
     service share a few connections that may wait for locks. While those are taken, an invocation uses one with a short
     lock timeout. If it then meets a locked row, it is rolled back and queues for that row in memory, and for a
     connection that is kept for such invocations. So the waiters for one row cannot take the pool, and neither can one
-    handler.
+    handler. The losers of a version conflict queue in the same way, so that they do not conflict with each other again.
 
     Args:
         context: The running service.
@@ -153,6 +180,7 @@ class Executor(Generic[ItemT, OutcomeT]):
             in a group, it is rolled back, and each of its invocations gets its own transaction.
         linger: Delays a group to collect more invocations.
         rank: Returns an invocation's sort key; the lowest gets a locked row first.
+        is_job: True for timers, schedules and retried events, which together get half of the handlers' connections.
     """
 
     def __init__(
@@ -164,6 +192,7 @@ class Executor(Generic[ItemT, OutcomeT]):
         group_commit: bool = False,
         linger: LingerPolicy | None = None,
         rank: Callable[[ItemT], str] = lambda _: "",
+        is_job: bool = False,
     ) -> None:
         self._context = context
         self._name = name
@@ -173,6 +202,10 @@ class Executor(Generic[ItemT, OutcomeT]):
         self._shares = context.get(_MainPoolShares)
         self._first_attempts = asyncio.Semaphore(self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2)
         self._row_waiters = asyncio.Semaphore(max(1, self._shares.row_waiters_max - 1))
+        self._is_job = is_job
+        if is_job:
+            self._first_attempts = asyncio.Semaphore(max(1, self._shares.first_attempts_max - 1))
+            self._row_waiters = self._shares.job_row_waiters
         self._row_waiter_count = 0
         self._tasks: set[asyncio.Task[OutcomeT]] = set()
         self._is_draining = False
@@ -199,9 +232,10 @@ class Executor(Generic[ItemT, OutcomeT]):
             InDoubtError: If the connection was lost during the commit.
             Exception: Whatever the body raised. Nothing was committed.
         """
-        ticket = _Ticket(item, min(deadline_at, current_request().deadline), current_request())
+        request = current_request()
+        ticket = _Ticket(item, min(deadline_at, request.deadline), request, MONOTONIC() + caller_seconds / 2)
         self._admit(ticket)
-        work = self._execute(ticket, ticket if key is None else key, caller_seconds, otel_context.get_current())
+        work = self._execute(ticket, ticket if key is None else key, otel_context.get_current())
         # Only the handler gets the caller's variables. The commit must not depend on them, for example on a deadline.
         ticket.task = task = asyncio.get_running_loop().create_task(work, context=Context())
         self._tasks.add(task)
@@ -235,15 +269,13 @@ class Executor(Generic[ItemT, OutcomeT]):
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _execute(
-        self, ticket: _Ticket[ItemT], key: Hashable, caller_seconds: float, trace: otel_context.Context
-    ) -> OutcomeT:
+    async def _execute(self, ticket: _Ticket[ItemT], key: Hashable, trace: otel_context.Context) -> OutcomeT:
         now, wait_seconds = MONOTONIC(), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
         locked_row = None
         try:
             with use_context(trace):
                 async with ticket.timeout:
-                    ticket.queue(now + min(wait_seconds, caller_seconds / 2))
+                    ticket.queue(min(now + wait_seconds, ticket.respond_by))
                     async with self._keys.hold(key):
                         if self._groups is not None and (outcome := await self._groups.submit(ticket)):
                             return outcome[0]
@@ -251,18 +283,23 @@ class Executor(Generic[ItemT, OutcomeT]):
                             return await self._run_first_attempt(ticket)
                         except _RowLockedError as error:
                             locked_row = error.row or ticket
-                        ticket.queue(max(now + wait_seconds, MONOTONIC() + REQUEUE_SECONDS_MIN))
-                        return await self._run_row_waiter(ticket, locked_row)
+                            ticket.queue(max(now + wait_seconds, MONOTONIC() + REQUEUE_SECONDS_MIN))
+                        except VersionConflictError as error:
+                            locked_row = error.row or ticket
+                            ticket.queue_after(error)
+                        return await self._run_in_turn(ticket, locked_row)
         except TimeoutError:
             if not ticket.timeout.expired():
                 raise
+        if ticket.conflict is not None:
+            raise ticket.conflict
         if locked_row is None and ticket.expires_at == ticket.deadline_at:
             raise expired_in_queue_error()
         problem, code = ("is busy", QUEUE_TIMEOUT) if locked_row is None else ("waits for a locked row", "")
         raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
 
     async def _run_first_attempt(self, ticket: _Ticket[ItemT]) -> OutcomeT:
-        async with self._first_attempts:
+        async with self._first_attempts, self._shares.job_first_attempts if self._is_job else nullcontext():
             if not self._shares.first_attempts.locked() and not self._row_waiter_count:
                 async with self._shares.first_attempts:
                     return await self._run(ticket, wait_for_locks=True)
@@ -271,12 +308,25 @@ class Executor(Generic[ItemT, OutcomeT]):
             except LockTimeoutError as error:
                 raise _RowLockedError(_name_locked_row(error)) from error
 
-    async def _run_row_waiter(self, ticket: _Ticket[ItemT], row: Hashable) -> OutcomeT:
-        async with self._rows.hold(row, self._rank(ticket.item)), self._row_waiters:
+    async def _run_in_turn(self, ticket: _Ticket[ItemT], row: Hashable) -> OutcomeT:
+        repeating = tenacity.AsyncRetrying(
+            retry=tenacity.retry_if_exception_type(VersionConflictError),
+            stop=tenacity.stop_after_attempt(CONFLICT_REPEATS_MAX),
+            wait=CONFLICT_BACKOFF,
+            reraise=True,
+        )
+        async with self._rows.hold(row, self._rank(ticket.item)):
+            return await repeating(self._run_row_waiter, ticket)
+
+    async def _run_row_waiter(self, ticket: _Ticket[ItemT]) -> OutcomeT:
+        async with self._row_waiters:
             self._row_waiter_count += 1
             try:
                 async with self._shares.row_waiters:
                     return await self._run(ticket, wait_for_locks=True)
+            except VersionConflictError as error:
+                ticket.queue_after(error)
+                raise
             finally:
                 self._row_waiter_count -= 1
 
@@ -284,7 +334,7 @@ class Executor(Generic[ItemT, OutcomeT]):
         """Run an invocation in a transaction of its own, and after a refusal run the body again to store that."""
 
         async def transact(refusals: Mapping[str, DockyardError]) -> OutcomeT:
-            async with open_unit(self._context, wait_for_locks=wait_for_locks) as unit:
+            async with open_unit(self._context, wait_for_locks=wait_for_locks, is_background=self._is_job) as unit:
                 if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
                     raise asyncio.CancelledError if ticket.task.cancelling() else expired_in_queue_error()
                 unit.is_exclusive, unit.refusals = not refusals, refusals

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from dockyard.context.unit_of_work import UnitOfWork
+from dockyard.db.session import SessionUse
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.handlers.watchdog import Invocation, Watchdog
 
@@ -33,8 +34,8 @@ async def invoke_handlers(
 ) -> list[R | DockyardError]:
     """Invoke the handlers in order, and return each result or refusal, such as a `RejectedError` or a `NotFoundError`.
 
-    The invocations of a group share a session and its flushes. A single invocation runs in a savepoint, which a refusal
-    rolls back, unless the whole transaction can be rolled back instead.
+    The invocations of a group share a session, which is flushed after each. A single invocation runs in a savepoint,
+    which a refusal rolls back, unless the whole transaction can be rolled back instead.
 
     Raises:
         InvocationRefusedError: In an exclusive unit. The caller must roll back, and may repeat it with `refusals`.
@@ -106,23 +107,22 @@ class _InvocationSequence:
         """Invoke one handler of a group. Return its outcome, and whether the next one needs a new session."""
         unit, connection = self._unit, self._unit.connection
         session = connection.handler_session
-        session.begin_invocation()
+        session.use = use = SessionUse()
         statements, deferred, callbacks = connection.raw_statement_count, unit.deferred_count, len(unit.callbacks)
         try:
             outcome = await self._watchdog.invoke(invocation)
         except DockyardError as error:
             if not _is_refusal(error):
                 raise
-            session.end_invocation()
-            if session.has_changes or (connection.raw_statement_count, unit.deferred_count) != (statements, deferred):
+            has_other_writes = (connection.raw_statement_count, unit.deferred_count) != (statements, deferred)
+            if use.has_flushed or session.has_unflushed_changes or has_other_writes:
                 raise GroupFailedError(f"{invocation.name} raised {error.code} after it had written") from error
             del unit.callbacks[callbacks:]
             outcome = error
-        else:
-            session.end_invocation()
-        if session.needs_own_transaction:
-            raise GroupFailedError(f"{invocation.name} cannot share the session of its group")
-        return outcome, session.needs_reload or connection.raw_statement_count != statements
+        if use.has_read_outdated:
+            raise GroupFailedError(f"{invocation.name} has read its group's objects after its own SQL")
+        await connection.flush()
+        return outcome, connection.raw_statement_count != statements or not session.hand_over(use)
 
     async def _load(self, part: slice) -> None:
         if self._prefetch is not None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from dockyard.db.connection import Connection
-from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, sqlstate
+from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, is_unanswered, sqlstate
 from dockyard.errors import DockyardError, HandlerTimeoutError, PendingError, list_errors
 from dockyard.process.progress import report_progress
 from dockyard.settings import ServiceSettings
@@ -161,10 +161,11 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
             raise first from group
         raise
     except DATABASE_ERRORS as error:
-        if sqlstate(error) != STATEMENT_TIMEOUT:
+        if sqlstate(error) != STATEMENT_TIMEOUT and not is_unanswered(error):
             raise
         log.exception("handler timed out in a statement", extra={"handler": invocation.name})
-        raise HandlerTimeoutError(f"a statement of {invocation.name} did not finish in time") from error
+        remedy = "the limit is DATABASE_STATEMENT_TIMEOUT_SECONDS, which `SET statement_timeout` can only lower"
+        raise HandlerTimeoutError(f"a statement of {invocation.name} did not finish in time; {remedy}") from error
 
 
 @types.coroutine

@@ -17,6 +17,7 @@ from fastapi.middleware import Middleware
 from fastapi.middleware.cors import CORSMiddleware
 from fastapi.routing import APIRoute, iter_route_contexts
 from fastapi.utils import generate_unique_id
+from msgspec import structs
 from opentelemetry import trace
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
@@ -59,6 +60,7 @@ from dockyard.request.metadata import (
     RequestMetadata,
     current_request,
     parse_priority,
+    set_request_metadata,
     use_request_metadata,
 )
 from dockyard.telemetry import metrics
@@ -439,6 +441,7 @@ async def idempotency_key(
 
     A missing or invalid key results in 400. See draft-ietf-httpapi-idempotency-key-header.
     """
+    set_request_metadata(structs.replace(current_request(), has_idempotency_key=True))
     media_type = request.headers.get("Content-Type", "application/json").partition(";")[0]
     if not media_type.endswith("json"):  # A form has been consumed, and an upload should not be buffered.
         return key

@@ -245,7 +245,7 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", DO_NOT_RETRY),
     "unavailable": ProblemType("A dependency is temporarily unavailable.", RETRY),
     "unknown-contract": ProblemType("This replica's release does not know an action, an event or a value.", RETRY),
-    "version-conflict": ProblemType("A concurrent request changed the same aggregate.", RETRY),
+    "version-conflict": ProblemType("A concurrent request changed the same row or aggregate.", RETRY),
     "wait-timed-out": ProblemType("A signal or the result of a pending action did not arrive in time.", DO_NOT_RETRY),
     **_GRPC_PROBLEMS,
 }

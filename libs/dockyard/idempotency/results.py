@@ -14,7 +14,9 @@ from dockyard.errors import (
     InDoubtError,
     InvalidRequestError,
     RejectedError,
+    RequestInProgressError,
     TransactionExpiredError,
+    UnavailableError,
     UnknownContractError,
     get_retry_after,
 )
@@ -101,12 +103,22 @@ class Keyed(Protocol):
 KeyedT = TypeVar("KeyedT", bound=Keyed)
 
 
+def is_rejection(error: DockyardError) -> bool:
+    """Return whether an error is a `RejectedError`."""
+    return isinstance(error, RejectedError)
+
+
+def is_final_refusal(error: DockyardError) -> bool:
+    """Return whether an error, such as a `NotFoundError`, is the result of a saga's step that may fail (ADR 5)."""
+    return not isinstance(error, UnavailableError | InDoubtError | RequestInProgressError)
+
+
 @dataclass(frozen=True, slots=True)
 class NewInvocation:
-    """The decision to call a request's handler. Unless `is_rejection_final`, a retry may follow a rejection."""
+    """The decision to call a request's handler. A retry may follow any error but those that `is_final` accepts."""
 
     invocation: Invocation[StoredResult]
-    is_rejection_final: bool = True
+    is_final: Callable[[DockyardError], bool] = is_rejection
 
 
 # Decides from the barrier's verdicts what each request needs: an invocation, or only a response.
@@ -139,7 +151,7 @@ async def run_once(
 
     values = await invoke_handlers(unit, [item.invocation for item in new.values()], prefetch and load)
     for (request, item), value in zip(new.items(), values, strict=True):
-        outcomes[request] = to_stored(value) if isinstance(value, RejectedError) and item.is_rejection_final else value
+        outcomes[request] = to_stored(value) if isinstance(value, DockyardError) and item.is_final(value) else value
     await record_outcomes(
         barrier, [(claim.key, verdicts[request], outcomes[request]) for request, claim in claims.items()]
     )

@@ -180,7 +180,7 @@ class JobKind:
             is finished after `run` has returned.
         lease_seconds: For how long other replicas leave a claimed job alone, also after a crash. The default exceeds
             the time for which a handler may wait for its turn, so that such a wait does not look like a crash.
-        concurrency_max: For each replica, so that a kind that hangs leaves connections for the others.
+        concurrency_max: How many jobs of the kind one replica claims at a time.
         park_after_seconds: A job is not parked for its failures before it has been failing this long.
         ensure_job: For a recurring kind, adds its job if that is missing. It is called at startup and every minute.
     """

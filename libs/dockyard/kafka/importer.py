@@ -167,7 +167,7 @@ class Importer:
     @asynccontextmanager
     async def _moving(self, stream: str, offset: int) -> AsyncIterator[Connection]:
         """Open a transaction that moves an offset from its expected value."""
-        async with self._context.database.transaction() as connection:
+        async with self._context.database.transaction(is_background=True) as connection:
             if not await Inbox(connection, self.group).advance({stream: offset}, self._offsets):
                 raise AlreadyConsumedError
             yield connection

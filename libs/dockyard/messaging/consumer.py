@@ -221,7 +221,7 @@ class Consumer:
         Raises:
             AlreadyConsumedError: If the offsets must be loaded again.
         """
-        async with self._database.transaction() as connection:
+        async with self._database.transaction(is_background=True) as connection:
             is_same_server = self._database.server_id == self._server_id
             if not (is_same_server and await self._inbox(connection).advance(batch.offsets, self._stored_offsets)):
                 raise AlreadyConsumedError

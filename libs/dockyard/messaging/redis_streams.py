@@ -107,13 +107,13 @@ class RedisStreamsBroker:
         self._group_prefix = GROUP_PREFIX.format(namespace)
 
     @classmethod
-    def open(cls, url: str, namespace: str) -> "RedisStreamsBroker":
-        """Create a Redis Streams broker that connects on first use.
+    def open(cls, url: str, namespace: str, consumers: int = 0) -> "RedisStreamsBroker":
+        """Create a Redis Streams broker that connects on first use, with one more connection for each consumer.
 
         Raises:
             StartupError: If the URL is malformed.
         """
-        return cls(open_redis(url), namespace)
+        return cls(open_redis(url, readers=consumers), namespace)
 
     async def close(self) -> None:
         """Close the Redis client and its connections."""

@@ -41,7 +41,7 @@ class RetryQueue:
         self.kind = f"event:{group}"
         self._apply = apply
         self._jobs = context.get(JobQueue)
-        executor = Executor(context, f"{group} (retry)", self._redeliver, group_commit=is_grouped)
+        executor = Executor(context, f"{group} (retry)", self._redeliver, group_commit=is_grouped, is_job=True)
 
         async def run(job: Job) -> None:
             with process_spans(group, [from_job(job)]) as (delivery,):

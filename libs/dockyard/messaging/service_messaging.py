@@ -10,7 +10,7 @@ from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalS
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
-from dockyard.messaging.topics import Topic, published_streams, subscribed_streams
+from dockyard.messaging.topics import Topic, published_streams, subscribed_streams, topic_of
 from dockyard.process.dependency_check import check_dependency
 from dockyard.telemetry.logs import get_logger
 
@@ -121,7 +121,8 @@ async def _open_broker(
     if not context.settings.redis_url:
         log.warning("messaging is off because redis_url is not set: events stay in the outbox, and none are consumed")
         return None
-    broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace)
+    topic_count = len(set(map(topic_of, groups_by_stream)))
+    broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace, topic_count)
     context.lifecycle.exit_stack.push_async_callback(broker.close)
     await broker.check(context.name, groups_by_stream)
     context.add_task(partial(check_dependency, "redis", broker.ping, context.clock))

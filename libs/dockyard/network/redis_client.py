@@ -66,7 +66,9 @@ class _SentinelPool(_MaxAgeRedisConnectionPool, SentinelConnectionPool):
         await self.sentinel_manager.aclose()
 
 
-def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clock | None = None) -> Redis:
+def open_redis(
+    url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clock | None = None, readers: int = 0
+) -> Redis:
     """Create a Redis client that connects on first use. Close it with `aclose` or `async with`.
 
     The client never retries a command, because only the caller knows whether that is safe.
@@ -76,13 +78,14 @@ def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clo
         timeout_seconds: Limit for a response, and for the wait for a pooled connection. It must be longer than any
             blocking read.
         clock: Measures the age of connections. Defaults to the system clock.
+        readers: The number of tasks that make blocking reads. Each adds a connection to the pool.
 
     Raises:
         StartupError: If the URL is malformed or has an unsupported option. The message never contains the password.
     """
     options = {
         "clock": clock or SystemClock(),
-        "max_connections": CONNECTIONS_MAX,
+        "max_connections": CONNECTIONS_MAX + readers,
         "timeout": timeout_seconds,
         "socket_timeout": timeout_seconds,
         "socket_connect_timeout": min(timeout_seconds, CONNECT_TIMEOUT_SECONDS),

@@ -34,9 +34,10 @@ The framework guarantees the following:
 - Each invocation has its own task, context variables, session and transaction, and a timeout. One that fails or hangs
   does not fail the others.
 
-Invocations run concurrently, here and on other replicas, so lock the rows that you change, as above. A handler must
-have no effect outside its transaction. For a hot row, see `group_commit` in `Service.action`. In two-phase commit each
-step has its own prepared transaction, so two steps of one distributed transaction must not lock the same row.
+Invocations run concurrently. One that would overwrite another's change runs again, unless it locks the row first, as
+above. `Transaction.session` has the limits of that check. A handler must have no effect outside its transaction. For a
+hot row, see `group_commit` in `Service.action`. In two-phase commit each step has its own prepared transaction, so two
+steps of one distributed transaction must not lock the same row.
 
 An action that must call an outside system is declared with `Service.external_action`. See `ExternalActionHandler`.
 """

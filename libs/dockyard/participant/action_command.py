@@ -52,6 +52,7 @@ class ActionCommand:
         is_saga_step: True if a retry gets the first attempt's result even if its request differs.
         is_choreographed: True if a choreography's rule has sent the command.
         action_succeeded: For a compensation, true if the coordinator knows that its action succeeded.
+        may_fail: True if the saga accepts a rejection of this action, so that any refusal is stored as one.
         client_key: The client's idempotency key, if the service's own API runs the action.
         fingerprint: The content that must be equal in a retry. Defaults to the request.
         claim_request: The idempotency key and the fingerprint of the request.
@@ -75,6 +76,7 @@ class ActionCommand:
     is_saga_step: bool = False
     is_choreographed: bool = False
     action_succeeded: bool = False
+    may_fail: bool = False
     client_key: str | None = field(default=None, repr=False)
     fingerprint: InitVar[object] = None
     claim_request: BarrierClaimRequest = field(init=False, repr=False)

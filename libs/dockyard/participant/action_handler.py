@@ -24,6 +24,8 @@ from dockyard.idempotency.results import (
     StoredResult,
     encode_result,
     from_outcome,
+    is_final_refusal,
+    is_rejection,
     known_result,
     run_once,
     to_result,
@@ -135,10 +137,10 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
     def prefetch(self, load: PrefetchFunction[RequestT]) -> PrefetchFunction[RequestT]:
         """Declare `async def load(tx, requests)`, which loads the rows of a whole group with one query.
 
-        It always runs before the action and `try_`, in the same database transaction, so it may take their row locks.
-        The rows that it returns stay in the session, where `session.get` finds them without a query. It must write
-        nothing, because it may run again between two invocations. Its `tx.id` is empty. As in any session, SQL text
-        does not update the loaded objects.
+        It is only an optimisation: write the handlers so that they work without it. It runs before the action and
+        `try_`, in the same database transaction. The rows that it returns stay in the session, where `session.get`
+        finds them without a query. Locking them here saves their check. It must write nothing, because it may run again
+        between two invocations. Its `tx.id` is empty. As in any session, SQL text does not update the loaded objects.
         """
         check_handler(load, "tx", "requests")
         self._prefetch = load
@@ -224,7 +226,8 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
             is_request = command.operation is Operation.DO
             work = partial(self._perform, phase, command.request) if is_request else partial(self._end, phase, result)
             name = name_of(self._handlers.get(phase, self.function))
-            plans[command] = NewInvocation(command.build_invocation(unit, name, work, self.options.timeout_seconds))
+            invocation = command.build_invocation(unit, name, work, self.options.timeout_seconds)
+            plans[command] = NewInvocation(invocation, is_final_refusal if command.may_fail else is_rejection)
         return plans
 
     async def _load(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> object:

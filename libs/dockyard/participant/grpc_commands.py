@@ -109,6 +109,7 @@ class ActionDispatcher:
             caller_seconds=message.time_left_ms / 1000 or math.inf,
             is_saga_step=bool(message.coordinator),
             action_succeeded=message.action_succeeded,
+            may_fail=message.may_fail and operation is Operation.DO,
         )
         result = await self._run(command)
         return action.result_codec.encode(result) if operation is Operation.DO else b""

@@ -65,6 +65,7 @@ class RequestMetadata(msgspec.Struct, frozen=True):
         attempt: 1 for the first attempt, and higher for retries.
         client: The state of the client's connection.
         caller: The authenticated user or service, or None. It is not propagated to other services.
+        has_idempotency_key: True if the request's route declares `IdempotencyKey`.
         release_default_quota: Undoes the count against the default rate limit, or is None. For the framework's use.
     """
 
@@ -74,6 +75,7 @@ class RequestMetadata(msgspec.Struct, frozen=True):
     client: ClientDisconnectFlag = _ALWAYS_CONNECTED
     caller: Caller | None = None
     release_default_quota: Callable[[], Awaitable[None]] | None = None
+    has_idempotency_key: bool = False
 
     @property
     def remaining_seconds(self) -> float:

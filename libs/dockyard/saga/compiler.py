@@ -146,6 +146,8 @@ def _with_saga_options(step: Step, declaration: Declaration, version: int, coord
     def configure(activity: Any) -> Any:
         if isinstance(activity, RemoteActivity) and activity.function is not None:
             return replace(activity, action=_step_action(coordinator, f"{declaration.name}-v{version}", step))
+        if isinstance(activity, RemoteActivity) and activity.operation is Operation.DO:
+            return replace(activity, may_fail=step.kind is not StepKind.RETRIABLE or step.continues_if_rejected)
         if not isinstance(activity, LocalActivity):
             return activity
         prefetch = declaration.prefetch if activity.handler else None

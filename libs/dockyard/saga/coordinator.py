@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
+from types import EllipsisType
 from typing import Any, NamedTuple, TypeVar
 
 from sqlalchemy import Exists, ScalarSelect, SQLColumnExpression, Text, column, exists, literal_column, select, table
@@ -18,7 +19,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.process.failpoints import declare_failpoints
-from dockyard.request.metadata import Deadline
+from dockyard.request.metadata import Deadline, current_request
 from dockyard.saga.builder import Saga, WaitStep, compile_saga, encode_signal, list_versions
 from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator_runtime import CoordinatorRuntime, NewSaga
@@ -95,7 +96,7 @@ class Coordinator:
         saga: Saga[InputT],
         saga_input: InputT,
         *,
-        key: str | None = None,
+        key: str | EllipsisType | None = ...,
         fingerprint: object = None,
         wait_seconds: float = 5.0,
         id_prefix: str = "saga",
@@ -110,7 +111,8 @@ class Coordinator:
             saga_input: The value that the steps get as `run.input`.
             key: The client's idempotency key. A later request from the same caller with the same key gets the status
                 of the first one's saga. Keys are kept for `IDEMPOTENCY_KEY_RETENTION_DAYS`, and until the saga has
-                ended. Each saga has its own keys, which its variants share. Without a key, every call starts a saga.
+                ended. Each saga has its own keys, which its variants share. With None, every call starts a saga.
+                A route that declares `IdempotencyKey` must pass this argument. Elsewhere it defaults to None.
             fingerprint: The content that must be equal in requests with one key, as for a command. Defaults to the
                 input.
             wait_seconds: How long to wait for the saga. Defaults to 5. With 0, this returns once the saga is stored.
@@ -125,10 +127,12 @@ class Coordinator:
             RuntimeError: If the caller is inside a transaction.
         """
         refuse_inside_transaction(f"run the saga {saga.name}", "write `sagas.start(tx, saga, saga_id, input)`")
+        if key is ... and current_request().has_idempotency_key:
+            raise TypeError("this route declares `IdempotencyKey`: pass `key=key` to `sagas.run`, or else `key=None`")
         runtime = self._running().runtime
         saga_id = runtime.context.ids.new(id_prefix)
         new = NewSaga.of(self._find(saga, saga_id), saga_id, saga_input, business_key)
-        return await runtime.run(new, key, fingerprint, wait_seconds)
+        return await runtime.run(new, None if key is ... else key, fingerprint, wait_seconds)
 
     def start(
         self, tx: Transaction, saga: Saga[InputT], saga_id: str, saga_input: InputT, *, business_key: str = ""

@@ -96,6 +96,7 @@ class RemoteActivity:
         hold_timeout_ms: How long a hold lasts before its participant asks for the outcome. 0 selects its default.
         function: For an external step, the application's function. `action` then belongs to the coordinator.
         action_succeeded: For a compensation, true if its action is known to have succeeded, and so must have a record.
+        may_fail: True for an action up to the pivot, or with `continue_if_rejected`.
     """
 
     action: Action[Any, Any]
@@ -108,6 +109,7 @@ class RemoteActivity:
     hold_timeout_ms: int = 0
     function: Callable[..., Awaitable[Any]] | None = None
     action_succeeded: bool = False
+    may_fail: bool = False
 
     @property
     def participant(self) -> str:
@@ -144,6 +146,11 @@ class LocalActivity:
     must_succeed: bool = False
     group_commit: bool = False
     argument: Any = None
+
+    @property
+    def may_fail(self) -> bool:
+        """Whether a refusal is the activity's result. A compensation or a step after the pivot is never given up."""
+        return not (self.must_succeed or self.operation is Operation.UNDO or self.decision is Decision.ABORT)
 
 
 WaitTimeout = timedelta | Callable[[SagaRun[Any]], timedelta | datetime]

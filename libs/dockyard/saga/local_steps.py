@@ -22,13 +22,13 @@ from dockyard.idempotency.barrier import (
     BarrierVerdict,
     FirstAttemptVerdict,
     InProgressVerdict,
-    Operation,
 )
 from dockyard.idempotency.results import (
     NO_EFFECT,
     NewInvocation,
     Outcome,
     StoredResult,
+    is_final_refusal,
     known_result,
     run_once,
     to_rejection,
@@ -153,12 +153,10 @@ def _plan_one(unit: UnitOfWork, work: _LocalWork, verdict: BarrierVerdict) -> Ne
     if action.code:
         return NO_EFFECT  # The step was rejected, so there is nothing to compensate.
     activity = work.activity
-    # A compensation or a step after the pivot is never given up.
-    is_compensation = activity.operation is Operation.UNDO or activity.decision is Decision.ABORT
     invoke = partial(_invoke_handler, unit, work, activity.argument or action.result)
     return NewInvocation(
         Invocation(activity.name, invoke, activity.timeout_seconds, work.variables),
-        is_rejection_final=not is_compensation and not activity.must_succeed,
+        lambda error: activity.may_fail and is_final_refusal(error),
     )
 
 

@@ -87,6 +87,7 @@ class RemoteParticipant:
             coordinator=self._coordinator,
             needs_compensation=activity.needs_compensation,
             action_succeeded=activity.action_succeeded,
+            may_fail=activity.may_fail,
             hold_timeout_ms=activity.hold_timeout_ms,
             attempt=attempt.number,
             traceparent=trace_context.get("traceparent", ""),

@@ -23,6 +23,7 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
     UnknownContractError,
+    VersionConflictError,
     format_error,
 )
 from dockyard.execution_mode import ExecutionMode
@@ -73,6 +74,8 @@ from dockyard.telemetry.tracing import record_error
 NO_RESPONSE_CODES = frozenset(
     {"timeout", "grpc-deadline-exceeded", "grpc-unavailable", "grpc-cancelled", "stream-lost"}
 )
+# The codes of a participant that is up, and has served other requests first.
+BUSY_CODES = frozenset({QUEUE_TIMEOUT, VersionConflictError.default_code})
 RECENT_SECONDS = 1.0
 DETAIL_LENGTH_MAX = 8192
 
@@ -94,7 +97,7 @@ def _classify_failure(error: DockyardError, started_at: float, responded_at: flo
     if error.code == HandlerTimeoutError.default_code:  # The participant is up, and this attempt has failed.
         return FaultKind.IN_DOUBT
     if isinstance(error, UnavailableError):
-        return FaultKind.QUEUED if error.code == QUEUE_TIMEOUT else FaultKind.UNAVAILABLE
+        return FaultKind.QUEUED if error.code in BUSY_CODES else FaultKind.UNAVAILABLE
     if requested_wait_seconds(error):
         return FaultKind.NO_RESPONSE
     if error.code in NO_RESPONSE_CODES:
@@ -261,7 +264,10 @@ class StepInvoker:
                 await self._execute(hook, attempt)
             except DockyardError as error:
                 problem = to_safe_text(format_error(error.code, f"{hook.name} failed: {error.message}"))
-                return StepFailed(step.name, attempt.number, FaultKind.IN_DOUBT, problem)
+                kind = (
+                    FaultKind.NO_RESPONSE if error.code in BUSY_CODES else FaultKind.IN_DOUBT
+                )  # The action has begun.
+                return StepFailed(step.name, attempt.number, kind, problem)
         return StepPending(step.name, message, until, details)
 
     async def _do(self, step: Step, state: SagaState, attempt: ActivityAttempt, *, may_wait: bool) -> AnyLogEntry:

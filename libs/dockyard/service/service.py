@@ -148,7 +148,8 @@ class Service(Generic[S]):
                 block. Database errors are SQLAlchemy's. See docs/how-to/add-to-an-existing-app.md for the guarantees.
 
         Raises:
-            UnavailableError: If nothing was committed.
+            UnavailableError: If nothing was committed. The block cannot be repeated after a conflict as a handler is
+                (code `version-conflict`), so read the rows that it changes with `with_for_update`.
             InDoubtError: If the connection was lost during the commit.
             TypeError: If `session` is not an `AsyncSession` on one asyncpg engine.
             RuntimeError: If the caller is already inside a transaction (see `Transaction`). Also if `session` is in
@@ -212,10 +213,9 @@ class Service(Generic[S]):
                 limited by `DATABASE_STATEMENT_TIMEOUT_SECONDS`. Other services' sagas know only the contract's.
             group_commit: Let invocations that arrive together run one after another in one transaction, which saves
                 CPU and lock waits on a hot row. The results are those of separate transactions. A group still shares
-                transaction-scoped state: `SET LOCAL`, temporary tables, `session.info`, and writes from `tx.defer`,
-                which come last. Constraints and triggers see several changes as one. If anything goes wrong in a
-                group, or it takes a second, each invocation runs a second time, alone. See `ActionHandler.prefetch`,
-                and the limits of G13 in docs/guarantees.md.
+                transaction-scoped state: `SET LOCAL`, temporary tables, and writes from `tx.defer`, which come last.
+                If anything goes wrong in a group, or it takes a second, each invocation runs a second time, alone. See
+                `ActionHandler.prefetch`, and "Concurrent updates" in docs/framework.md.
 
         Raises:
             TypeError: If the handler is not async, or has other parameters.

@@ -13,8 +13,17 @@ from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import DockyardError, InDoubtError, PendingError, RejectedError, UnavailableError
 from dockyard.handlers.signatures import name_of
 from dockyard.idempotency.barrier import Operation
+from dockyard.idempotency.results import is_final_refusal
 from dockyard.saga.compiler import DECISION_STEPS, CompiledSaga
-from dockyard.saga.definition import Activity, LocalActivity, OtherSteps, RemoteActivity, Step, StepKind, WaitActivity
+from dockyard.saga.definition import (
+    Activity,
+    LocalActivity,
+    OtherSteps,
+    RemoteActivity,
+    Step,
+    StepKind,
+    WaitActivity,
+)
 from dockyard.saga.run import SagaRun, SagaStep
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt
@@ -120,7 +129,8 @@ class ScriptedParticipants:
         except DockyardError as error:
             if activity.function or isinstance(error, UnavailableError | InDoubtError):
                 raise
-            raise RejectedError(error.message, code=error.code) from None  # As a participant reports it.
+            is_stored = activity.may_fail and is_final_refusal(error)
+            raise RejectedError(error.message, code=error.code, is_stored=is_stored) from None  # As a participant does.
 
     async def invoke(
         self, name: str, function: Callable[[Transaction], Awaitable[Any]], run: SagaRun[Any], step: str = ""
@@ -155,8 +165,8 @@ class ScriptedParticipants:
                     return None  # The step has not committed.
                 argument = step.result_codec.to_json(run[key_of_result])
             result = await self.invoke(activity.name, lambda tx: handler(tx, run, argument), run, activity.key)
-        except RejectedError as rejection:
-            raise rejection if activity.must_succeed else _stored(rejection) from None
+        except DockyardError as error:
+            raise _stored(error) if activity.may_fail and is_final_refusal(error) else error from None
         self._has_committed.add(key)
         return result
 
@@ -210,7 +220,7 @@ def _failing_on_bugs(name: str) -> Iterator[None]:
         pytest.fail(f"{name} raised {type(error).__name__}: {error}")
 
 
-def _stored(rejection: RejectedError) -> RejectedError:
+def _stored(rejection: DockyardError) -> RejectedError:
     return RejectedError(rejection.message, code=rejection.code, is_stored=True)
 
 

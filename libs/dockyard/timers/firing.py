@@ -71,7 +71,7 @@ def declare_firing(
             raise refusal
         return [None]
 
-    executor = Executor(context, f"{name} ({category})", run_handler)
+    executor = Executor(context, f"{name} ({category})", run_handler, is_job=True)
 
     async def fire(job: Job) -> None:
         with use_context(restore_context(job.traceparent)), child_span(f"{category} {name}"):

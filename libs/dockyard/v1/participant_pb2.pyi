@@ -139,6 +139,7 @@ class Command(_message.Message):
     BAGGAGE_FIELD_NUMBER: _builtins.int
     NEEDS_COMPENSATION_FIELD_NUMBER: _builtins.int
     ACTION_SUCCEEDED_FIELD_NUMBER: _builtins.int
+    MAY_FAIL_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
     action: _builtins.str
     """The name of the action, such as "reserve-room"."""
@@ -176,6 +177,10 @@ class Command(_message.Message):
     """For a compensation: true if the coordinator knows that the action succeeded. A participant that has no record of
     the action, and cannot have purged it, stores nothing and responds with the in-doubt fault "record-lost".
     """
+    may_fail: _builtins.bool
+    """For an action: true if the saga accepts its rejection, as it does up to its pivot. A participant that has claimed
+    the command's key, and has rolled back its handler, then stores a refusal such as "not-found" as a rejection.
+    """
     def __init__(
         self,
         *,
@@ -194,10 +199,11 @@ class Command(_message.Message):
         baggage: _builtins.str = ...,
         needs_compensation: _builtins.bool = ...,
         action_succeeded: _builtins.bool = ...,
+        may_fail: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "action_succeeded", b"action_succeeded", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "action_succeeded", b"action_succeeded", "attempt", b"attempt", "baggage", b"baggage", "coordinator", b"coordinator", "hold_timeout_ms", b"hold_timeout_ms", "may_fail", b"may_fail", "mode", b"mode", "needs_compensation", b"needs_compensation", "operation", b"operation", "request", b"request", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

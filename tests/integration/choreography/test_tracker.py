@@ -52,7 +52,7 @@ async def trips(make_database: DatabaseFactory) -> AsyncIterator[RunningService]
 
 
 async def start_waiting() -> str:
-    stay = await request_stay(StayRequested(hotel_id="ritz"))
+    stay = await request_stay(StayRequested(hotel_id="ritz"), key=None)
     await deliver(service, ROOMS, (stay.id, RoomPending(until=service.context.clock.now() + HOUR)))
     return stay.id
 

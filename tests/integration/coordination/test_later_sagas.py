@@ -492,7 +492,7 @@ async def test_guide_refunds_parts_of_an_order_and_cancels_the_rest(make_databas
         await refunds.sagas.wait(order_id, WAIT_TIMEOUT_SECONDS)
         for amount, state in ((10, "completed"), (25, "completed"), (10, "compensated")):
             request = refunds.RefundRequest(order_id=order_id, payment=refunds.Payment(seller="ada", amount=amount))
-            started = await refunds.request_refund(request)
+            started = await refunds.request_refund(request, key=None)
             assert (await refunds.sagas.wait(started.saga_id, WAIT_TIMEOUT_SECONDS)).state == state
         assert dict(await bank.rows("SELECT seller, amount FROM balances")) == {"ada": 5, "bob": 40}
 

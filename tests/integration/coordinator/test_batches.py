@@ -223,7 +223,7 @@ async def test_a_queued_payout_can_be_aborted_although_its_only_step_is_the_pivo
         first = await sagas.run(saga, Payout(name="a"), key="k", business_key="x", wait_seconds=WAIT_TIMEOUT_SECONDS)
         with pytest.raises(IdempotencyKeyReusedError):
             await sagas.run(saga, Payout(name="a"), key="k", business_key="y")
-        second = await sagas.run(saga, Payout(name="b"), business_key="x", wait_seconds=0)
+        second = await sagas.run(saga, Payout(name="b"), business_key="x", wait_seconds=0, key=None)
         async with service.transaction() as tx:
             aborts = [await sagas.abort(tx, status.saga_id, "late", "") for status in (first, second, second)]
         state = (await sagas.wait(second.saga_id, WAIT_TIMEOUT_SECONDS)).state
@@ -236,7 +236,7 @@ async def test_a_turn_that_no_replica_has_passed_on_is_found(url: str) -> None:
         saga_id = await bank.start("a")
         for key, error in (("", ValueError), ("a\n", InvalidRequestError), ("a" * 300, InvalidRequestError)):
             with pytest.raises(error, match="business_key"):
-                await bank.sagas.run(bank.saga, Payout(name="a"), business_key=key)
+                await bank.sagas.run(bank.saga, Payout(name="a"), business_key=key, key=None)
     async with running(bank.service, url):
         assert await bank.wait(saga_id) == "completed"
 
@@ -262,13 +262,13 @@ async def test_each_version_runs_its_own_steps_from_one_declaration(url: str) ->
     calls: list[str] = []
     service, sagas, saga = declare_release(1, calls)
     async with running(service, url):
-        await sagas.run(saga, Payout(name="old"), wait_seconds=WAIT_TIMEOUT_SECONDS)
+        await sagas.run(saga, Payout(name="old"), key=None, wait_seconds=WAIT_TIMEOUT_SECONDS)
     with pytest.raises(StartupError, match="Version 1 of saga loan has 1 unfinished saga"):
         async with running(declare_release(2, calls, keeps_old=False)[0], url):
             pass
     service, sagas, saga = declare_release(2, calls)
     async with running(service, url) as bank:
-        await sagas.run(saga, Payout(name="new"), wait_seconds=WAIT_TIMEOUT_SECONDS)
+        await sagas.run(saga, Payout(name="new"), key=None, wait_seconds=WAIT_TIMEOUT_SECONDS)
         await bank.rows(
             "WITH w AS (UPDATE dockyard.saga_waits SET deadline = now()) UPDATE dockyard.sagas SET wake_at = now()"
         )
@@ -304,6 +304,8 @@ async def test_unset_fields_stay_unset_and_a_bug_is_named(url: str) -> None:
     saga.step(UPDATE, lambda run: run.input, compensate=False)
     sagas, changes = service.coordinator(saga), {"email": None, "addresses": [{"floor": 0}, {}]}
     async with running(service, url):
-        failure = (await sagas.run(saga, Patch.model_validate(changes), wait_seconds=WAIT_TIMEOUT_SECONDS)).failure
+        failure = (
+            await sagas.run(saga, Patch.model_validate(changes), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
+        ).failure
     assert seen == [changes] * 2
     assert failure is not None and (failure.code, "ZeroDivisionError" in failure.message) == ("internal", True)

@@ -129,7 +129,7 @@ async def test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up(
     attempts, is_declared, is_in_doubt = CASES[case]
     billing = Billing(form, attempts, http_client_only=is_declared)
     async with billing.running(settings, background_tasks=True) as trips:
-        status = await billing.sagas.run(billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS)
+        status = await billing.sagas.run(billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
 
         assert (status.state, billing.seen) == ("compensated", ["charged", "refunded"] if is_in_doubt else [])
         assert await trips.rows("SELECT FROM dockyard.external_calls") == []
@@ -148,7 +148,7 @@ async def test_a_task_that_outlives_a_dropped_call_cannot_send(settings: Service
 
     billing = Billing("step", [attempt])
     async with billing.running(settings, background_tasks=True):
-        await billing.sagas.run(billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS)
+        await billing.sagas.run(billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
         may_send.set()
         with pytest.raises(UnavailableError, match="has ended"):
             await late[0]

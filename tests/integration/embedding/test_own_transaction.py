@@ -255,7 +255,7 @@ async def await_a_command_inside_the_block(app: Application, session: AsyncSessi
     with pytest.raises(RuntimeError, match=r"remind\.function"):  # noqa: PT012
         async with service.transaction(session) as tx:
             app.use(tx)
-            await remind(Text(value="a"))
+            await remind(Text(value="a"), key=None)
     await session.commit()
 
 

@@ -546,7 +546,7 @@ async def test_the_guide_erases_a_reader(make_database: DatabaseFactory, clean_r
         mail.serve_grpc("internal") as address,
         run_service(guide.service, url, peers={"mail": address}, callers=[], **options) as library,
     ):
-        await guide.join(guide.ReaderJoined("ada", address_of("ada")))
+        await guide.join(guide.ReaderJoined("ada", address_of("ada")), key=None)
         await guide.reader_list.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
         await until(lambda: mail.rows("SELECT FROM recipients"))
         assert await tables_with(url, address_of("ada")) >= {"dockyard.personal_data", "readers"}

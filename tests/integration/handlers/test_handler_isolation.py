@@ -273,7 +273,7 @@ async def test_a_timeout_is_logged_with_the_handler_and_where_it_waited(
     write = service.command(timeout_seconds=0.5)(write_note)
 
     async with run_notes(service):
-        (outcome,) = await together(write(Note("never_returns")))
+        (outcome,) = await together(write(Note("never_returns"), key=None))
 
     assert str(outcome) == "write_note did not finish within 0.5 s"
     (fields,) = (vars(record) for record in caplog.records if record.message == "handler timed out")
@@ -312,9 +312,9 @@ async def test_a_handler_that_always_hangs_leaves_connections_for_others(run_not
 
     async with run_notes(service) as running, asyncio.TaskGroup() as group:
         for _ in range(30):
-            group.create_task(hang(Note("")))
+            group.create_task(hang(Note(""), key=None))
         await asyncio.sleep(0)
-        await write(Note("healthy"))
+        await write(Note("healthy"), key=None)
         await running.context.database.ping()
         release.set()
 

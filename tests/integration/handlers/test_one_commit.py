@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import pytest
@@ -50,7 +51,7 @@ async def credit_action(tx: Transaction, note: Note) -> Note:
 
 @service.external_action(PAY)
 async def pay(call: ExternalCall, note: Note) -> Note:
-    await credit(note)
+    await credit(note, key=None)
     return note
 
 
@@ -95,23 +96,23 @@ async def write_through_the_engine(_: object) -> None:
 
 async def use_a_task_group(_: object) -> None:
     async with asyncio.TaskGroup() as group:
-        group.create_task(credit(INNER))
+        group.create_task(credit(INNER, key=None))
 
 
 async def reject_instead(_: object) -> None:
     try:
-        await credit(INNER)
+        await credit(INNER, key=None)
     except RuntimeError:
         raise RejectedError("the credit has failed") from None
 
 
 async def leave_a_task_behind(tx: Transaction) -> None:
     tx.schedule(credit, INNER, after=timedelta(days=1))  # The task starts while this is written.
-    asyncio.gather(credit(INNER), return_exceptions=True)
+    asyncio.gather(credit(INNER, key=None), return_exceptions=True)
 
 
 async def credit_all(connection: Connection, notes: list[Note]) -> None:
-    await credit(notes[0])
+    await credit(notes[0], key=None)
 
 
 async def defer_a_command(tx: Transaction) -> None:
@@ -120,10 +121,10 @@ async def defer_a_command(tx: Transaction) -> None:
 
 FUNCTION, OWN_SESSION, END = "`await credit.function(tx, request)`", "use `tx.session`", "let the handler or block end"
 MISTAKES: list[tuple[Work, str]] = [
-    (lambda _: credit(INNER), FUNCTION),
+    (lambda _: credit(INNER, key=None), FUNCTION),
     (lambda _: credit.execute(INNER, key="key"), FUNCTION),
-    (lambda _: asyncio.gather(credit(INNER), return_exceptions=True), FUNCTION),
-    (lambda _: asyncio.wait_for(credit(INNER), WAIT_TIMEOUT_SECONDS), FUNCTION),
+    (lambda _: asyncio.gather(credit(INNER, key=None), return_exceptions=True), FUNCTION),
+    (lambda _: asyncio.wait_for(credit(INNER, key=None), WAIT_TIMEOUT_SECONDS), FUNCTION),
     (use_a_task_group, FUNCTION),
     (reject_instead, FUNCTION),
     (leave_a_task_behind, FUNCTION),
@@ -147,7 +148,7 @@ MISTAKES: list[tuple[Work, str]] = [
 ]
 
 
-@pytest.mark.parametrize("run", [in_command, in_block], ids=["command", "block"])
+@pytest.mark.parametrize("run", [partial(in_command, key=None), in_block], ids=["command", "block"])
 async def test_a_second_commit_is_refused_with_the_remedy_and_fails_the_transaction(run_notes: Any, run: Any) -> None:
     async with run_notes(service) as running:
         wrong = []
@@ -178,7 +179,7 @@ async def test_reads_and_work_after_the_commit_stay_allowed(run_notes: Any) -> N
 
     async def credit_later() -> None:
         await has_committed.wait()
-        await credit(Note("task"))
+        await credit(Note("task"), key=None)
 
     async def work(tx: Transaction) -> None:
         async with service.session() as session:
@@ -192,7 +193,7 @@ async def test_reads_and_work_after_the_commit_stay_allowed(run_notes: Any) -> N
 
     async with run_notes(service) as running:
         async with asyncio.TaskGroup() as group:
-            await in_command(work)
+            await in_command(work, key=None)
             has_committed.set()
         await sagas.wait(saga_ids[0], WAIT_TIMEOUT_SECONDS)
         await in_block(lambda _: sagas.wait(saga_ids[0], 0))
@@ -208,6 +209,6 @@ async def test_a_connection_that_a_handler_has_read_from_can_write_again(run_not
             await session.scalar(COUNT)
 
     async with run_notes(service) as running:
-        await together(*(in_command(read) for _ in range(24)))
-        await together(*(credit(Note(str(number))) for number in range(24)))
+        await together(*(in_command(read, key=None) for _ in range(24)))
+        await together(*(credit(Note(str(number)), key=None) for number in range(24)))
         assert await running.rows(COUNT.text) == [(48,)]

@@ -55,10 +55,10 @@ async def test_slow_invocations_do_not_keep_another_handler_from_waiting_for_a_r
 
     async with run_service(service, hotels_url) as hotels, asyncio.TaskGroup() as group:
         for _ in range(INVOCATIONS_PER_HANDLER):
-            group.create_task(slow(Rooms()))
+            group.create_task(slow(Rooms(), key=None))
         await gate.until_reached(INVOCATIONS_PER_HANDLER)
         async with hotels.locking("SELECT FROM hotels FOR UPDATE"):
-            waiter = group.create_task(update(Rooms()))
+            waiter = group.create_task(update(Rooms(), key=None))
             await hotels.wait_for_lock_waiter()
         await waiter
         gate.opened.set()
@@ -92,10 +92,10 @@ async def test_an_invocation_fails_when_it_has_waited_too_long_for_its_turn(
 
     async with run_service(service, hotels_url), asyncio.TaskGroup() as group:
         for command in running:
-            group.create_task(command(Rooms()))
+            group.create_task(command(Rooms(), key=None))
         await gate.until_reached(len(running))
         monkeypatch.setattr(executor, "QUEUE_SECONDS_MAX", 0.05)
-        outcomes = await together(running[-1](Rooms("late")))
+        outcomes = await together(running[-1](Rooms("late"), key=None))
         gate.opened.set()
 
     assert (list(map(describe, outcomes)), set(finished)) == (["queue-timeout"], {"alpha"})
@@ -114,10 +114,10 @@ async def test_only_attempts_that_never_began_are_not_counted(hotels_url: str) -
         for number in range(INVOCATIONS_PER_HANDLER):
             group.create_task(slow(Rooms(), key=str(number)))
         await gate.until_reached(INVOCATIONS_PER_HANDLER)
-        waiting = await sagas.run(queued, Rooms(), wait_seconds=0)
+        waiting = await sagas.run(queued, Rooms(), wait_seconds=0, key=None)
         await until(lambda: rows(hotels_url, "SELECT 1 FROM dockyard.saga_log WHERE entry->>'kind' = 'queued'"))
         async with hotels.locking("SELECT FROM hotels FOR UPDATE"):
-            assert (await sagas.run(locked, Rooms(), wait_seconds=LONG)).state == "compensated"
+            assert (await sagas.run(locked, Rooms(), wait_seconds=LONG, key=None)).state == "compensated"
         gate.opened.set()
         assert (await sagas.wait(waiting.saga_id, LONG)).state == "completed"
 
@@ -136,7 +136,7 @@ async def test_default_timeout_of_a_step_covers_that_of_its_action(
         seconds_left.append(current_request().deadline - MONOTONIC())
 
     async with run_service(service, hotels_url, background_tasks=True):
-        await sagas.run(saga, Rooms(), wait_seconds=LONG)
+        await sagas.run(saga, Rooms(), wait_seconds=LONG, key=None)
 
     assert slow.timeout_seconds == 100 and 50 < seconds_left[0] < 106
 
@@ -151,12 +151,12 @@ async def test_an_invocation_keeps_its_ordering_key_after_its_caller_is_cancelle
         tx.after_commit(lambda: committed.append(rooms.free))
 
     async with run_service(service, hotels_url), asyncio.TaskGroup() as group:
-        first = group.create_task(update(Rooms(free=1)))
+        first = group.create_task(update(Rooms(free=1), key=None))
         await gate.until_reached(1)
         first.cancel()
-        group.create_task(update(Rooms(free=2)))
-        await update(Rooms("beta"))
-        await update(Rooms("beta"))
+        group.create_task(update(Rooms(free=2), key=None))
+        await update(Rooms("beta"), key=None)
+        await update(Rooms("beta"), key=None)
         gate.opened.set()
 
     assert committed == [0, 0, 1, 2]
@@ -200,7 +200,7 @@ async def test_a_timeout_cancels_the_running_statement(hotels_url: str, uses_ses
         return not await rows(hotels_url, query)
 
     async with run_service(service, hotels_url, database_statement_timeout_seconds=600):
-        assert list(map(describe, await together(sleep_in_sql(Rooms())))) == ["handler-timeout"]
+        assert list(map(describe, await together(sleep_in_sql(Rooms(), key=None)))) == ["handler-timeout"]
         await until(has_ended)
 
 
@@ -218,4 +218,4 @@ async def test_keeping_a_transaction_alive_does_not_disturb_a_streamed_result(ho
         assert len(await result.all()) == 200
 
     async with run_service(service, hotels_url):
-        await read_all(Rooms())
+        await read_all(Rooms(), key=None)

@@ -142,9 +142,9 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
         async with service.transaction() as tx:
             await tx.session.execute(text(RESET))
         if is_grouped:
-            outcomes = await together(*map(grouped, programs))
+            outcomes = await together(*(grouped(program, key=None) for program in programs))
         else:
-            outcomes = [(await together(alone(program)))[0] for program in programs]
+            outcomes = [(await together(alone(program, key=None)))[0] for program in programs]
         async with service.session() as session:
             final_rows = list(await session.execute(text("SELECT * FROM counters ORDER BY id")))
         return [describe(item) if isinstance(item, Exception) else item for item in outcomes], final_rows

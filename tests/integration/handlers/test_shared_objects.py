@@ -382,12 +382,16 @@ async def test_five_invocations_end_the_same_in_a_group_as_alone(
     await assert_group_changes_nothing(make_database, lambda tx: work(tx.session), PREFETCHED_MODELS[work])
 
 
-async def test_a_cached_object_of_an_ended_session_loses_no_change(make_database: DatabaseFactory) -> None:
+@pytest.mark.parametrize("has_raw_sql", [True, False], ids=["ended", "evicted"])
+async def test_a_cached_object_of_an_ended_session_loses_no_change(
+    make_database: DatabaseFactory, has_raw_sql: bool
+) -> None:
     async def work(tx: Transaction) -> None:
         if Show not in tx.cache:
             tx.cache[Show] = await tx.session.get_one(Show, 1)
         tx.cache[Show].sold += 1
-        await tx.session.execute(text("UPDATE tills SET n = n + 1"))
+        if has_raw_sql:
+            await tx.session.execute(text("UPDATE tills SET n = n + 1"))
 
     await assert_group_changes_nothing(make_database, work, [])
 
@@ -444,7 +448,7 @@ async def assert_group_changes_nothing(
             return [await tx.session.get(model, 1, with_for_update=True) for model in models]
 
         async with run_service(service, await make_database("theatre", seed_sql=SEED_SQL)) as running:
-            outcomes = await together(*(change(Request()) for _ in range(5)))
+            outcomes = await together(*(change(Request(), key=None) for _ in range(5)))
             rows = {table: await running.rows(f"TABLE {table} ORDER BY id") for table in TABLES}
             return {"outcomes": sorted(map(describe, outcomes)), **rows}
 

@@ -102,10 +102,10 @@ async def test_a_queued_invocation_of_a_disconnected_client_is_not_begun(hotels_
     book = service.command(group_commit=group_commit, ordering_key=lambda _: "all")(gate.wait)
 
     async with run_service(service, hotels_url, **LONG_TIMEOUTS), asyncio.TaskGroup() as group:
-        group.create_task(book(Rooms()))
+        group.create_task(book(Rooms(), key=None))
         await gate.until_reached(1)
         with use_request_metadata(RequestMetadata(client=client)):
-            queued = group.create_task(together(book(Rooms())))
+            queued = group.create_task(together(book(Rooms(), key=None)))
         await asyncio.sleep(0)
         client.is_disconnected = True
         gate.opened.set()
@@ -133,7 +133,7 @@ async def test_a_pivot_whose_commit_is_in_doubt_runs_once_with_a_frozen_clock(
                 raise InDoubtError("the connection was lost during the commit")
 
         monkeypatch.setattr("dockyard.handlers.executor.open_unit", lose_first_response)
-        await sagas.run(saga, Rooms(), wait_seconds=0)
+        await sagas.run(saga, Rooms(), wait_seconds=0, key=None)
         await until(lambda: hotels.rows("SELECT FROM dockyard.sagas WHERE status = 'ended'"))
 
         async def has_stopped() -> bool:
@@ -242,7 +242,7 @@ async def test_plans_that_are_cached_for_small_tables_read_no_whole_index(hotels
 
     sagas = service.coordinator(saga)
     async with run_service(service, hotels_url, background_tasks=True, **LONG_TIMEOUTS) as hotels:
-        await sagas.run(saga, Rooms(), wait_seconds=WAIT_TIMEOUT_SECONDS)
+        await sagas.run(saga, Rooms(), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
         if is_analysed:
             await hotels.rows(
                 "ANALYZE dockyard.barrier, dockyard.external_calls, dockyard.sagas, dockyard.saga_log, dockyard.jobs"

@@ -374,7 +374,7 @@ async def test_a_saga_parks_for_a_bug_and_waits_for_an_outage(make_database: Dat
     url = await make_database("notes", seed_sql=["SELECT 1"])
     async with run_service(service, url, background_tasks=True, recovery_min_age_seconds=600, **LONG_TIMEOUTS) as notes:
         for key in catalogue:
-            await sagas.run(saga, Note(key), wait_seconds=0)
+            await sagas.run(saga, Note(key), wait_seconds=0, key=None)
 
         async def list_parked() -> set[str]:
             return {

@@ -22,7 +22,7 @@ async def test_retry_is_replayed_and_a_request_without_a_key_always_runs(hotels:
 async def test_passing_a_transaction_to_a_command_names_the_remedy(hotels: RunningService) -> None:
     async with hotels.service.transaction() as tx:
         with pytest.raises(TypeError, match=r"has its own transaction.*\.function\(tx, request\)"):
-            await walk_in(tx, Rooms())  # type: ignore[arg-type]
+            await walk_in(tx, Rooms(), key=None)  # type: ignore[arg-type]
 
 
 async def test_key_is_bound_to_the_request_or_to_its_fingerprint(hotels: RunningService) -> None:
@@ -64,8 +64,8 @@ async def test_locked_row_delays_only_its_ordering_key_and_a_cancelled_request_i
     hotels: RunningService,
 ) -> None:
     async with asyncio.TaskGroup() as group, hotels.locking("SELECT FROM hotels WHERE name = 'alpha' FOR UPDATE"):
-        tasks = [group.create_task(phone_in(Rooms(count=count))) for count in (1, 2, 3)]
-        await phone_in(Rooms("beta"))
+        tasks = [group.create_task(phone_in(Rooms(count=count), key=None)) for count in (1, 2, 3)]
+        await phone_in(Rooms("beta"), key=None)
         tasks[1].cancel()
 
     assert [tasks[0].result().free_after, tasks[2].result().free_after] == [9, 6]

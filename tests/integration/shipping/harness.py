@@ -37,7 +37,7 @@ async def open_shipping(make_database: DatabaseFactory) -> AsyncIterator[Running
 
 async def set_capacity(carrier_id: str, **parcels_per_day: int) -> None:
     zones = [ZoneCapacity(zone=zone, parcels_per_day=parcels) for zone, parcels in parcels_per_day.items()]
-    await handlers.create_carrier(Carrier(carrier_id=carrier_id, name=carrier_id.title(), zones=zones))
+    await handlers.create_carrier(Carrier(carrier_id=carrier_id, name=carrier_id.title(), zones=zones), key=None)
 
 
 def address(zone: str = "DE") -> Address:

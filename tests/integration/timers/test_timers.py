@@ -249,11 +249,11 @@ async def test_operators_list_timers_by_due_time(replica: Replica, running: Runn
 async def test_the_guide_reminds_until_the_book_is_back(url: str) -> None:
     loan = library.Loan(book_id="emma")
     async with run_service(library.service, url) as running:
-        await library.lend(loan)
+        await library.lend(loan, key=None)
         for weeks in (4, 1):
             assert await fire(running) == 0
             await pass_time(url, timedelta(weeks=weeks))
             assert await fire(running) == 1
-        await library.return_book(loan)
+        await library.return_book(loan, key=None)
         assert await running.rows("SELECT subject FROM dockyard.outbox") == [("emma",)] * 2
         assert await running.rows("TABLE dockyard.jobs") == []

@@ -7,7 +7,17 @@ from dockyard import ExternalCall, PendingError, Service, Transaction
 from dockyard.choreography import ActionRule, CompensationRule, Publish
 from dockyard.process import failpoints
 from tests.once_only import contracts
-from tests.once_only.contracts import CALL_TIMEOUT_SECONDS, NEWS, STOCK, STORE, Work, accept, append, call_outside
+from tests.once_only.contracts import (
+    CALL_TIMEOUT_SECONDS,
+    GROUP_COMMIT,
+    NEWS,
+    STOCK,
+    STORE,
+    Work,
+    accept,
+    append,
+    call_outside,
+)
 
 failpoints.observe(contracts.report_failpoint)
 service = Service("depot")
@@ -29,7 +39,7 @@ def calling(what: str) -> Any:
     return function
 
 
-@service.action(STORE)
+@service.action(STORE, group_commit=GROUP_COMMIT)
 async def store(tx: Transaction, work: Work) -> Work:
     await append(tx, "do")
     return accept(work)
@@ -46,7 +56,9 @@ store.confirm(appending("confirm"))
 store.cancel(appending("cancel"))
 
 
-@service.external_action(contracts.CHARGE, timeout_seconds=CALL_TIMEOUT_SECONDS, http_client_only=True)
+@service.external_action(
+    contracts.CHARGE, timeout_seconds=CALL_TIMEOUT_SECONDS, group_commit=GROUP_COMMIT, http_client_only=True
+)
 async def charge(call: ExternalCall, work: Work) -> Work:
     accept(work)
     await call_outside(outside(), call, "do", work.api_fault)
@@ -68,7 +80,7 @@ for phase, declare in {"undo": charge.compensate, "confirm": charge.confirm, "ca
     declared.after(appending(f"after {phase}"))
 
 
-@service.external_action(contracts.REVIEW, timeout_seconds=CALL_TIMEOUT_SECONDS)
+@service.external_action(contracts.REVIEW, timeout_seconds=CALL_TIMEOUT_SECONDS, group_commit=GROUP_COMMIT)
 async def review(call: ExternalCall, work: Work) -> Work:
     accept(work)
     await call_outside(outside(), call, "do")

@@ -24,7 +24,18 @@ from dockyard import (
 from dockyard.choreography import ChoreographyTracker, TrackedStep
 from dockyard.process import failpoints
 from tests.once_only import contracts
-from tests.once_only.contracts import CALL_TIMEOUT_SECONDS, NEWS, NOTICES, STOCK, Work, accept, append, call_outside
+from tests.once_only.contracts import (
+    CALL_TIMEOUT_SECONDS,
+    GROUP_COMMIT,
+    NEWS,
+    NOTICES,
+    STOCK,
+    Counter,
+    Work,
+    accept,
+    append,
+    call_outside,
+)
 from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of, list_shapes
 
 HAS_RUN = text("SELECT true FROM effects WHERE id = :id AND step = :step")
@@ -109,7 +120,7 @@ def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
 
 
 def declare(name: str, shape: Shape) -> Saga[Order]:
-    saga = Saga(name, input=Order)
+    saga = Saga(name, input=Order, group_commit=GROUP_COMMIT)
     for group in f"{shape.before} {shape.pivot} {shape.after}".split():
         with saga.parallel() if "+" in group else nullcontext():
             for step in group.split("+"):
@@ -147,7 +158,7 @@ async def abort(tx: Transaction, saga_id: str) -> bool:
     return await sagas.abort(tx, saga_id, "aborted", "the client has withdrawn the order")
 
 
-@service.command()
+@service.command(group_commit=GROUP_COMMIT)
 async def place(tx: Transaction, order: Order) -> Work:
     saga_id = tx.new_id("saga")
     await append(tx, "command", subject=saga_id)
@@ -160,7 +171,7 @@ class Announcement(Aggregate, events=[contracts.Announced]):
         pass
 
 
-@service.command()
+@service.command(group_commit=GROUP_COMMIT)
 async def announce(tx: Transaction, work: Work) -> None:
     await append(tx, "command", subject=work.name)
     tx.publish(NEWS, contracts.Announced(), key=work.name)
@@ -171,7 +182,7 @@ async def announce(tx: Transaction, work: Work) -> None:
     announcement.record(contracts.Announced())
 
 
-@service.command()
+@service.command(group_commit=GROUP_COMMIT)
 async def remind(tx: Transaction, work: Work) -> None:
     await append(tx, "timer")
 
@@ -197,8 +208,9 @@ async def follow(tx: Transaction, event: object) -> None:
 projected = Table("projected", MetaData(), Column("id", Text))
 
 
-@service.projection(of=Announcement, tables=[projected])
+@service.projection(of=Announcement, tables=[projected, Counter.metadata.tables["counters"]])
 async def announcements(session: AsyncSession, event: RecordedEvent) -> None:
+    (await session.get_one(Counter, "shared")).value += 1
     await session.execute(projected.insert().values(id=event.aggregate_id))
 
 

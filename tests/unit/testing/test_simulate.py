@@ -274,7 +274,7 @@ def test_step_that_awaits_a_command_fails_the_test_even_if_it_catches_the_error(
     @saga.pivot
     async def grant(tx: Transaction, run: SagaRun[Application]) -> None:
         with suppress(RuntimeError):
-            await credit(Note("bonus"))
+            await credit(Note("bonus"), key=None)
 
     with pytest.raises(pytest.fail.Exception, match=r"await credit\.function\(tx, request\)"):
         simulate(saga, Application())

@@ -6,21 +6,26 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
+import tenacity
 from msgspec.structs import replace
 
 from dockyard.batching.single_flight import SingleFlight
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.db.errors import DEADLOCK, sqlstate
 from dockyard.errors import (
     HandlerTimeoutError,
     InDoubtError,
+    LockTimeoutError,
     ManualActionRequiredError,
     NotRepeatableError,
+    OverloadedError,
     PendingError,
     RejectedError,
     UnavailableError,
+    VersionConflictError,
 )
 from dockyard.execution_mode import ExecutionMode
-from dockyard.handlers.executor import Executor
+from dockyard.handlers.executor import CONFLICT_BACKOFF, Executor
 from dockyard.handlers.signatures import name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.idempotency.barrier import Operation
@@ -48,6 +53,8 @@ from dockyard.telemetry.tracing import use_context
 # Responses arrive one by one. While other calls are in flight, a group waits up to this long for more results, so that
 # they share one commit.
 FINISH_LINGER_SECONDS = 0.008
+# How long the transaction that stores an answer is repeated while other transactions come first.
+FINISH_SECONDS_MAX = 60.0
 # A function that ignores its deadline is cancelled this much later. One that obeys it raises a more precise error.
 CANCEL_DELAY_SECONDS = 1.0
 # How often a command looks whether the attempt that it waits for has ended.
@@ -185,7 +192,14 @@ class ExternalExecutor:
                 return progress
 
     async def _finish(self, completed: CompletedCall) -> StoredResult:
-        answer = await self._finishes.submit(completed, key=completed.call.command.step_key)
+        """Store a call's answer. Its hook keeps competing for a busy row, because a lost answer repeats the call."""
+        repeating = tenacity.AsyncRetrying(
+            retry=tenacity.retry_if_exception(_is_contention),
+            wait=CONFLICT_BACKOFF,
+            stop=tenacity.stop_after_delay(FINISH_SECONDS_MAX),
+            reraise=True,
+        )
+        answer: Answer = await repeating(self._finishes.submit, completed, key=completed.call.command.step_key)
         if isinstance(answer, PendingError):
             raise answer
         return answer
@@ -335,3 +349,8 @@ def _parked_error(action: str) -> InDoubtError:
         f"the outside call of {action} is parked for an operator: see `dockyard dead-letters list`",
         code=NotRepeatableError.default_code,
     )
+
+
+def _is_contention(error: BaseException) -> bool:
+    is_deadlock = sqlstate(error.__cause__) == DEADLOCK
+    return is_deadlock or isinstance(error, VersionConflictError | OverloadedError | LockTimeoutError)

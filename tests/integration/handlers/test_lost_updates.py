@@ -1,0 +1,268 @@
+"""Tests that a handler which takes no locks overwrites no change of another transaction."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from typing import Any
+
+import pytest
+from sqlalchemy import ForeignKey, PickleType, select, text, update
+from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, relationship
+from sqlalchemy.orm.attributes import flag_modified
+
+from dockyard import ExternalCall, NotFoundError, RejectedError, Saga, Service, Transaction, UnavailableError
+from dockyard.db import lost_updates
+from dockyard.handlers import executor
+from tests.conftest import DatabaseFactory
+from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note, Notebook
+from tests.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+SEED_SQL = (
+    "CREATE TABLE wallets (id int PRIMARY KEY, balance int, reserved int, tags jsonb, rate float, owner bytea)",
+    "INSERT INTO wallets VALUES (1, 10, 0, '[]', 'NaN')",
+    "CREATE TABLE savings AS SELECT 1 AS id, 0 AS bonus",
+    "CREATE TABLE cards AS SELECT 1 AS id, 1 AS wallet_id, 0 AS uses",
+)
+DEPOSIT, USE_CARD = "UPDATE wallets SET balance = balance + 100", "UPDATE cards SET uses = uses + 1"
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Card(Base):
+    __tablename__ = "cards"
+
+    id: Mapped[int] = mapped_column(primary_key=True)
+    wallet_id: Mapped[int] = mapped_column(ForeignKey("wallets.id"))
+    uses: Mapped[int]
+
+
+class Wallet(Base):
+    __tablename__ = "wallets"
+
+    id: Mapped[int] = mapped_column(primary_key=True)
+    balance: Mapped[int]
+    reserved: Mapped[int]
+    tags: Mapped[list[str]] = mapped_column(JSONB)
+    rate: Mapped[float]
+    owner: Mapped[Any] = mapped_column(PickleType)
+    cards: Mapped[list[Card]] = relationship(cascade="all, delete-orphan", lazy="selectin")
+
+
+class Savings(Wallet):
+    __tablename__ = "savings"
+
+    id: Mapped[int] = mapped_column(ForeignKey("wallets.id"), primary_key=True)
+    bonus: Mapped[int]
+
+
+Write = Callable[[AsyncSession, Savings], Awaitable[None]]
+
+
+async def debit(session: AsyncSession, wallet: Wallet) -> None:
+    wallet.balance -= 1
+
+
+async def reserve(session: AsyncSession, wallet: Wallet) -> None:
+    wallet.reserved += 1
+
+
+async def add_bonus(session: AsyncSession, wallet: Savings) -> None:
+    wallet.bonus += 1
+
+
+async def delete(session: AsyncSession, wallet: Wallet) -> None:
+    await session.delete(wallet)
+
+
+async def tag_in_place(session: AsyncSession, wallet: Wallet) -> None:
+    wallet.tags.append("mine")
+    flag_modified(wallet, "tags")
+
+
+async def use_card(session: AsyncSession, wallet: Wallet) -> None:
+    wallet.cards[0].uses += 1
+
+
+async def orphan_card(session: AsyncSession, wallet: Wallet) -> None:
+    wallet.cards.clear()
+
+
+async def debit_after_own_sql(session: AsyncSession, wallet: Wallet) -> None:
+    async with session.begin_nested():
+        await session.execute(text("UPDATE wallets SET reserved = reserved + 1"))
+    wallet.balance -= 1
+
+
+async def debit_in_a_statement(session: AsyncSession, wallet: Wallet) -> None:
+    await session.execute(update(Wallet).values(balance=wallet.balance - 1))
+
+
+async def debit_after_locking_a_part(session: AsyncSession, wallet: Wallet) -> None:
+    await session.refresh(wallet, ["reserved"], with_for_update=True)
+    wallet.balance -= 1
+
+
+async def reject_after_any_error(session: AsyncSession, wallet: Wallet) -> None:
+    wallet.balance -= 1
+    try:
+        await session.flush()
+    except Exception as error:
+        raise RejectedError("the debit has failed") from error
+
+
+@pytest.fixture
+async def url(make_database: DatabaseFactory) -> str:
+    return await make_database("notes", seed_sql=SEED_SQL)
+
+
+@pytest.fixture
+async def running(url: str) -> AsyncIterator[RunningService]:
+    async with run_service(Service("notes"), url) as running:
+        yield running
+
+
+@pytest.mark.parametrize(
+    ("write", "other_sql", "lock"),
+    [
+        *((write, DEPOSIT, None) for write in (debit, reserve, add_bonus, delete, reject_after_any_error)),
+        (debit_after_own_sql, DEPOSIT, None),
+        (debit_in_a_statement, DEPOSIT, None),
+        (debit_after_locking_a_part, DEPOSIT, None),
+        (debit, "DELETE FROM savings", None),
+        (debit, DEPOSIT, {"read": True, "key_share": True}),
+        (debit, DEPOSIT, {"of": Savings.__table__}),
+        (tag_in_place, """UPDATE wallets SET tags = '["theirs"]'""", None),
+        (use_card, USE_CARD, True),
+        (orphan_card, USE_CARD, True),
+    ],
+    ids=lambda value: getattr(value, "__name__", ""),
+)
+async def test_a_handler_runs_again_if_the_row_that_it_writes_has_changed(
+    url: str, write: Write, other_sql: str, lock: Any
+) -> None:
+    service, runs = Service("notes"), list[Note]()
+
+    @service.command()
+    async def change(tx: Transaction, note: Note) -> None:
+        runs.append(note)
+        if wallet := await tx.session.get(Savings, 1, with_for_update=lock):
+            if len(runs) == 1:
+                await rows(url, other_sql)
+            await write(tx.session, wallet)
+
+    async with run_service(service, url):
+        await change(Note(""), key="key")
+    assert len(runs) == 2
+
+
+@pytest.mark.parametrize("read", ["kept", "dropped", "unlocked again"])
+async def test_a_block_that_loses_a_race_fails_with_the_remedy(running: RunningService, read: str) -> None:
+    async def use(session: AsyncSession) -> None:
+        savepoint = await session.begin_nested()
+        cards = [await session.get_one(Card, 1, with_for_update=read == "unlocked again" or None)]
+        uses = (cards.pop() if read == "dropped" else cards[0]).uses
+        await savepoint.rollback()
+        await running.rows(USE_CARD)
+        (await session.get_one(Card, 1)).uses = uses + 10
+
+    with pytest.raises(UnavailableError, match="with_for_update"):
+        async with running.service.transaction() as tx:
+            await use(tx.session)
+    assert await running.rows("SELECT uses FROM cards") == [(1,)]
+
+
+async def test_a_handler_that_overwrites_its_own_sql_is_a_bug_and_no_outage(url: str) -> None:
+    service = Service("notes")
+
+    @service.command()
+    async def change(tx: Transaction, note: Note) -> None:
+        card = await tx.session.get_one(Card, 1)
+        await tx.session.execute(text(USE_CARD))
+        card.uses += 10
+
+    async with run_service(service, url):
+        with pytest.raises(RuntimeError, match="refresh the object"):
+            await change(Note(""), key=None)
+
+
+async def test_many_rows_with_values_that_have_no_equality_are_no_conflict(running: RunningService) -> None:
+    async with running.service.transaction() as tx:
+        tx.session.add_all(Wallet(id=number, balance=1, owner=object()) for number in range(2, 1200))
+    async with running.service.transaction() as tx:
+        for wallet in await tx.session.scalars(select(Wallet)):
+            wallet.balance -= 1
+    assert await running.rows("SELECT sum(balance) FROM wallets") == [(9,)]
+
+
+async def test_locked_rows_and_an_applications_own_session_are_not_checked(
+    running: RunningService, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(lost_updates, "require_unchanged")
+    async with running.service.transaction() as tx:
+        wallet = await tx.session.get_one(Wallet, 1)
+        await tx.session.get(Wallet, 1, with_for_update=True)
+        wallet.balance -= 1
+    async with AsyncSession(running.context.database.engine) as own, own.begin(), running.service.transaction(own):
+        (await own.get_one(Wallet, 1)).balance -= 1
+
+
+@pytest.mark.parametrize("kind", ["command", "action", "two-phase", "local", "hook"])
+async def test_repeats_are_bounded_and_cost_no_attempt_and_no_outside_call(
+    url: str, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(executor, "CONFLICT_REPEATS_MAX", 1)
+    service, calls, deposits = Service("notes"), list[Note](), [DEPOSIT] * 7
+    saga = Saga("pay", input=Note, retry=ONE_ATTEMPT, completion_retry=ONE_ATTEMPT, outage_wait_seconds=0)
+
+    async def lose(tx: Transaction, argument: Any) -> Note:
+        (await tx.session.get_one(Wallet, 1)).balance -= 1
+        with suppress(IndexError):
+            await rows(url, deposits.pop())
+        return Note("")
+
+    async def call_outside(call: ExternalCall, note: Note) -> Note:
+        calls.append(note)
+        return note
+
+    command = service.command()(lose)
+    handler: Any = lose
+    if kind == "hook":
+        service.external_action(WRITE)(call_outside).after(handler)
+    else:
+        service.action(WRITE)(lose).compensate(handler)
+    if kind == "local":
+        saga.local(compensate=False)(lose)
+    else:
+        saga.step(WRITE, lambda run: run.input, compensate=kind != "hook")
+    sagas = service.coordinator(saga := saga.as_two_phase() if kind == "two-phase" else saga)
+
+    async with run_service(service, url, background_tasks=True):
+        if kind == "command":
+            outcomes = [describe(*await together(command(Note(""), key="key"))) for _ in range(4)]
+            assert outcomes == [*["version-conflict"] * 3, "done"]
+        else:
+            assert (await sagas.run(saga, Note(""), key=None, wait_seconds=WAIT_TIMEOUT_SECONDS)).state == "completed"
+    assert await rows(url, "SELECT balance FROM wallets") == [(709,)]
+    assert len(calls) == (kind == "hook")
+
+
+@pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
+async def test_commands_that_load_or_create_one_aggregate_all_succeed(url: str, group_commit: bool) -> None:
+    service = Service("notes")
+
+    async def write(tx: Transaction, note: Note) -> None:
+        try:
+            notebook = await tx.load(Notebook, "shared")
+        except NotFoundError:
+            tx.add(notebook := Notebook("shared"))
+        notebook.record(note)
+
+    commands = [service.command(name=name, group_commit=group_commit)(write) for name in ("one", "other")]
+    async with run_service(service, url, **LONG_TIMEOUTS):
+        outcomes = await together(*(command(Note(""), key=None) for command in commands * 5))
+    assert list(map(describe, outcomes)) == ["done"] * 10
+    assert await rows(url, "SELECT count(*) FROM dockyard.events") == [(10,)]
