@@ -116,8 +116,8 @@ async def run_retry_storm(env: DrillEnvironment, seconds: float, *, protected: b
     """Run the retry storm drill, in which every call to the provider fails and is retried.
 
     The breaker's window starts with 100 successes, so it opens when 50 customers have failed. Until then each of their
-    sagas makes about six requests, and afterwards the breaker admits one a second. That is some 300 requests however
-    long the outage lasts, so a run that sends fewer orders than that misses the budget.
+    sagas makes about six requests, and afterwards the breaker admits one a second. The first burst is thus some 300
+    requests, so a run that sends fewer orders than that misses the budget.
     """
     capacity = await env.measure_capacity()
     generator = env.create_load_generator(profile=CLIENT_PROFILE)

@@ -31,7 +31,7 @@ SESSION_EVENTS = ["do_orm_execute", "before_flush", "after_flush", "after_flush_
 
 @dataclass(slots=True)
 class SessionUse:
-    """What one invocation of a group has done with the session.
+    """The record of how one invocation of a group has used the session.
 
     Attributes:
         objects: The objects that it has got by their keys, or has written.

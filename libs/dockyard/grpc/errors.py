@@ -24,7 +24,6 @@ from dockyard.errors import (
     RequestInProgressError,
     UnauthenticatedError,
     UnavailableError,
-    VersionConflictError,
     ceil_ms,
     get_retry_after,
 )
@@ -63,7 +62,6 @@ WIRE_KINDS: Mapping[type[DockyardError], WireKind] = {
     RejectedError: WireKind("rejected", code_pb2.FAILED_PRECONDITION),
     UnavailableError: WireKind("unavailable", code_pb2.UNAVAILABLE),
     OverloadedError: WireKind("overloaded", code_pb2.RESOURCE_EXHAUSTED),
-    VersionConflictError: WireKind("version-conflict", code_pb2.UNAVAILABLE),
     LockTimeoutError: WireKind("lock-timeout", code_pb2.UNAVAILABLE),
     InDoubtError: WireKind("in-doubt", code_pb2.DEADLINE_EXCEEDED),
     DockyardError: WireKind("internal", code_pb2.INTERNAL),
