@@ -119,11 +119,11 @@ async def test_a_batch_continues_after_rejections_but_not_after_a_doubt(url: str
         assert status.rejections(archive)["archive"].code == "after-closed"
 
 
-def test_another_error_of_a_participant_fails_the_saga_at_once() -> None:
+def test_a_simulated_refusal_counts_as_a_stored_rejection() -> None:
     saga = Saga("payout", input=Payout)
     pay = saga.step(PAY, lambda run: run.input, continue_if_rejected=True)
     run = simulate(saga, Payout(name="a"), results={pay: NotFoundError("no such account")})
-    assert (run.state, len(run.requests(pay))) == ("compensated", 1)
+    assert (run.state, len(run.requests(pay))) == ("completed", 1)
 
 
 def test_options_that_cannot_work_are_refused() -> None:

@@ -64,7 +64,7 @@ class OrderHarness:
             customer_id, tuple(OrderLine(sku, 2) for sku in skus or ("lamp",)), ADDRESS, coordination
         )
         with use_context(restore_context(TRACEPARENT)):
-            await handlers.place_order(handlers.NewOrder(order_id, request, "tok_ok"))
+            await handlers.place_order(handlers.NewOrder(order_id, request, "tok_ok"), key=None)
         return order_id
 
     async def confirm(self, order_id: str) -> str:
