@@ -17,6 +17,7 @@ from dockyard import (
     InvalidRequestError,
     NotFoundError,
     RejectedError,
+    RequestInProgressError,
     RetryPolicy,
     Saga,
     SagaRun,
@@ -119,11 +120,12 @@ async def test_a_batch_continues_after_rejections_but_not_after_a_doubt(url: str
         assert status.rejections(archive)["archive"].code == "after-closed"
 
 
-def test_a_simulated_refusal_counts_as_a_stored_rejection() -> None:
+@pytest.mark.parametrize(("error", "state"), [(NotFoundError, "completed"), (RequestInProgressError, "compensated")])
+def test_a_saga_continues_only_after_a_stored_refusal(error: type[Exception], state: str) -> None:
     saga = Saga("payout", input=Payout)
     pay = saga.step(PAY, lambda run: run.input, continue_if_rejected=True)
-    run = simulate(saga, Payout(name="a"), results={pay: NotFoundError("no such account")})
-    assert (run.state, len(run.requests(pay))) == ("completed", 1)
+    run = simulate(saga, Payout(name="a"), results={pay: error("refused")})
+    assert (run.state, len(run.requests(pay))) == (state, 1)
 
 
 def test_options_that_cannot_work_are_refused() -> None:

@@ -22,7 +22,7 @@ MUTANTS = (
         "libs/dockyard/saga/step_invoker.py",
         "step.continues_if_rejected and entry.is_stored",
         "step.continues_if_rejected",
-        (f"{BATCHES}::test_another_error_of_a_participant_fails_the_saga_at_once",),
+        (f"{BATCHES}::test_a_saga_continues_only_after_a_stored_refusal",),
     ),
     Mutant(
         "a saga does not wait for the holder of its key",
