@@ -73,8 +73,8 @@ class Transaction:
     def session(self) -> AsyncSession:
         """A SQLAlchemy session in this transaction. Do not commit or roll it back: return or raise instead.
 
-        Before it updates or deletes a row that was read without a lock, it locks the row and checks that no column has
-        changed. After a conflict, the handler runs again in a new transaction. The check does not cover raw SQL, or a
+        Before it updates or deletes a row that was read without a lock, it locks the row and compares all loaded
+        columns. After a conflict, the handler runs again in a new transaction. The check does not cover raw SQL, or a
         decision based on a row that is not written. Use `with_for_update` for those, and for a busy row.
 
         Rolling back `session.begin_nested()` undoes only SQL. It keeps timers, and published and recorded events.

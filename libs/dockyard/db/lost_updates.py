@@ -19,12 +19,8 @@ from dockyard.errors import VersionConflictError
 
 # The key in `InstanceState.info` of the values, by attribute, that were read without a lock.
 READ_VALUES = "dockyard_read_values"
-# The key of those values in an earlier object of the row. A session forgets an object that the handler has dropped.
-EARLIER_VALUES = "dockyard_earlier_values"
 # A statement has at most 32,767 parameters.
 ROWS_PER_CHECK = 500
-# Bounds the memory of a session that streams a large table.
-FIRST_READS_MAX = 10_000
 # A visible row whose writer is in progress is the reader's own. `age` extends the writer's id to 64 bits.
 IS_OWN_WRITE = "pg_xact_status((pg_current_xact_id()::text::bigint - age({}.xmin))::text::xid8) = 'in progress'"
 
@@ -32,21 +28,12 @@ IS_OWN_WRITE = "pg_xact_status((pg_current_xact_id()::text::bigint - age({}.xmin
 def note_read(state: InstanceState[Any], names: Collection[str] | None, *, is_locked: bool) -> None:
     """Record that some attributes of an object have been loaded, or all if `names` is None."""
     kept = state.info.pop(READ_VALUES, {})
-    state.info.pop(EARLIER_VALUES, None)
     read = {} if names is None else {name: value for name, value in kept.items() if name not in names}
     if not is_locked:
         loaded = state.dict.keys() & stored_columns(state.mapper).keys()
         read |= {name: _copy(state.dict[name]) for name in loaded if names is None or name in names}
     if read:
         state.info[READ_VALUES] = read
-
-
-def note_earlier_read(state: InstanceState[Any], first_reads: dict[object, object]) -> None:
-    """Give a new object the values with which its session first read the row."""
-    if needs_check(state) and len(first_reads) < FIRST_READS_MAX:
-        first_reads.setdefault(state.key, state.info[READ_VALUES])
-    if state.key in first_reads:
-        state.info[EARLIER_VALUES] = first_reads[state.key]
 
 
 def needs_check(state: InstanceState[Any]) -> bool:
@@ -97,19 +84,14 @@ def _check_rows(connection: Connection, mapper: Mapper[Any], states: Sequence[In
 
 def _has_conflict(connection: Connection, state: InstanceState[Any], row: dict[str, Any]) -> bool:
     """Compare a row with what was read. The transaction's own SQL may have changed what the flush does not write."""
-    changed = _find_changes(state.info[READ_VALUES], row)
-    if changed - state.unmodified:
-        return True
-    changed |= _find_changes(state.info.get(EARLIER_VALUES, {}), row)
+    changed = {name for name, value in state.info[READ_VALUES].items() if not _is_same(value, row[name])}
     if not changed:
         return False
+    if changed - state.unmodified:
+        return True
     quote = connection.dialect.identifier_preparer.quote
     tables = {quote(stored_columns(state.mapper)[name].table.name) for name in changed}
     return not connection.scalar(_select_rows([state], literal_column(" AND ".join(map(IS_OWN_WRITE.format, tables)))))
-
-
-def _find_changes(read: dict[str, Any], row: dict[str, Any]) -> set[str]:
-    return {name for name in read.keys() & row.keys() if not _is_same(read[name], row[name])}
 
 
 def _select_rows(states: Sequence[InstanceState[Any]], *columns: ColumnElement[Any]) -> Select[Any]:

@@ -25,6 +25,8 @@ EXACT_TYPES: dict[type, type] = {
     types.Boolean: bool,
     types.Date: date,
 }
+# Bounds the memory of a session that streams a large table.
+FIRST_READS_MAX = 10_000
 MAPPER_EVENTS = [f"{when}_{write}" for when in ("before", "after") for write in ("insert", "update", "delete")]
 SESSION_EVENTS = ["do_orm_execute", "before_flush", "after_flush", "after_flush_postexec"]
 
@@ -53,7 +55,8 @@ class HandlerSession(Session):
 
     Attributes:
         is_flushing: True during a flush.
-        first_reads: The values of the rows that the current invocation has read without a lock, by identity key.
+        first_reads: The state of each row's first object that was read without a lock, by identity key. It outlives the
+            object, because a handler may keep only a value, and load the row again to write it.
         use: The record of the current invocation, if a group shares the session.
     """
 
@@ -61,7 +64,7 @@ class HandlerSession(Session):
         super().__init__(*args, **kwargs)
         self.is_flushing = False
         self.use: SessionUse | None = None
-        self.first_reads: dict[object, object] = {}
+        self.first_reads: dict[object, InstanceState[Any]] = {}
         self._guard = guard
         self._evicted: list[object] = []
 
@@ -96,20 +99,25 @@ class HandlerSession(Session):
             self.use.has_flushed = True
         self.is_flushing = True
         try:
-            self.require_unchanged(self.dirty, self.deleted)
+            self.require_unchanged(
+                map(attributes.instance_state, (*filter(self.is_assigned, self.dirty), *self.deleted))
+            )
             super().flush(objects)
         finally:
             self.is_flushing = False
 
-    def require_unchanged(self, dirty: Iterable[object], others: Iterable[object]) -> None:
-        """Check the rows of the dirty objects that need an UPDATE, and of all others.
+    def is_assigned(self, instance: object) -> bool:
+        """Return whether an object needs an UPDATE, or has a column that was assigned its current value."""
+        state = attributes.instance_state(instance)
+        assigned = lost_updates.stored_columns(state.mapper).keys() - state.unmodified
+        return bool(assigned) or self.is_modified(instance, include_collections=False)
 
-        A conflict fails the handler, even if it catches the error.
-        """
-        updated = [item for item in _list_unchecked(dirty) if self.is_modified(item.object, include_collections=False)]
+    def require_unchanged(self, states: Iterable[InstanceState[Any]]) -> None:
+        """Check the rows that are about to be written. A conflict fails the handler, even if it catches the error."""
+        reads = {read for state in states for read in (state, self.first_reads.get(state.key, state))}
         try:
-            if states := [*updated, *_list_unchecked(others)]:
-                lost_updates.require_unchanged(self.connection(), states)
+            if unchecked := list(filter(lost_updates.needs_check, reads)):
+                lost_updates.require_unchanged(self.connection(), unchecked)
         except VersionConflictError as error:
             self._guard.fail(error)
 
@@ -166,9 +174,8 @@ def _prepare_query(state: ORMExecuteState) -> None:
         session.use.has_queried = True
         state.update_execution_options(**{RETURNS_OBJECTS: True})
     if (state.is_update or state.is_delete) and (mapper := state.bind_mapper):
-        session.require_unchanged(
-            [], [item for item in session.identity_map.values() if isinstance(item, mapper.class_)]
-        )
+        reads = (*session.first_reads.values(), *map(attributes.instance_state, session.identity_map.values()))
+        session.require_unchanged(read for read in reads if read.mapper.isa(mapper))
     if isinstance(query, Select):
         locks = [part for part in query.get_children() if isinstance(part, ForUpdateArg)]
         # `OF` leaves other tables unlocked, `FOR KEY SHARE` allows updates, and a savepoint may release its locks.
@@ -183,7 +190,10 @@ def _prepare_query(state: ORMExecuteState) -> None:
 def _note_load(state: InstanceState[Any], context: object) -> None:
     if isinstance(session := state.session, HandlerSession):
         _note_refresh(state, context, None)
-        lost_updates.note_earlier_read(state, session.first_reads)
+        if not lost_updates.needs_check(state):
+            session.first_reads.pop(state.key, None)
+        elif len(session.first_reads) < FIRST_READS_MAX:
+            session.first_reads.setdefault(state.key, state)
 
 
 @event.listens_for(Mapper, "refresh", raw=True)
@@ -200,18 +210,14 @@ def _note_insert(_session: object, state: InstanceState[Any]) -> None:
 # A flush may write more objects than it began with, such as orphans.
 @event.listens_for(Mapper, "before_update", raw=True)
 def _check_update(_mapper: object, _connection: object, state: InstanceState[Any]) -> None:
-    if isinstance(state.session, HandlerSession):
-        state.session.require_unchanged([state.object], [])
+    if isinstance(state.session, HandlerSession) and state.session.is_assigned(state.object):
+        state.session.require_unchanged([state])
 
 
 @event.listens_for(Mapper, "before_delete", raw=True)
 def _check_delete(_mapper: object, _connection: object, state: InstanceState[Any]) -> None:
     if isinstance(state.session, HandlerSession):
-        state.session.require_unchanged([], [state.object])
-
-
-def _list_unchecked(objects: Iterable[object]) -> Iterable[InstanceState[Any]]:
-    return filter(lost_updates.needs_check, map(attributes.instance_state, objects))
+        state.session.require_unchanged([state])
 
 
 def _has_listeners(target: Session | Mapper[Any], events: Iterable[str], *, own_count: int) -> bool:

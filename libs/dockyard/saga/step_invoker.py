@@ -264,9 +264,8 @@ class StepInvoker:
                 await self._execute(hook, attempt)
             except DockyardError as error:
                 problem = to_safe_text(format_error(error.code, f"{hook.name} failed: {error.message}"))
-                kind = (
-                    FaultKind.NO_RESPONSE if error.code in BUSY_CODES else FaultKind.IN_DOUBT
-                )  # The action has begun.
+                # Not QUEUED, which would mean that the pending action needs no compensation.
+                kind = FaultKind.NO_RESPONSE if error.code in BUSY_CODES else FaultKind.IN_DOUBT
                 return StepFailed(step.name, attempt.number, kind, problem)
         return StepPending(step.name, message, until, details)
 

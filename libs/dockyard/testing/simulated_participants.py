@@ -15,15 +15,7 @@ from dockyard.handlers.signatures import name_of
 from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import is_final_refusal
 from dockyard.saga.compiler import DECISION_STEPS, CompiledSaga
-from dockyard.saga.definition import (
-    Activity,
-    LocalActivity,
-    OtherSteps,
-    RemoteActivity,
-    Step,
-    StepKind,
-    WaitActivity,
-)
+from dockyard.saga.definition import Activity, LocalActivity, OtherSteps, RemoteActivity, Step, StepKind, WaitActivity
 from dockyard.saga.run import SagaRun, SagaStep
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt

@@ -159,15 +159,18 @@ async def test_a_handler_runs_again_if_the_row_that_it_writes_has_changed(
     assert len(runs) == 2
 
 
-@pytest.mark.parametrize("read", ["kept", "dropped", "unlocked again"])
+@pytest.mark.parametrize("read", ["kept", "dropped", "dropped before a statement", "unlocked again"])
 async def test_a_block_that_loses_a_race_fails_with_the_remedy(running: RunningService, read: str) -> None:
     async def use(session: AsyncSession) -> None:
         savepoint = await session.begin_nested()
         cards = [await session.get_one(Card, 1, with_for_update=read == "unlocked again" or None)]
-        uses = (cards.pop() if read == "dropped" else cards[0]).uses
+        uses = (cards.pop() if read.startswith("dropped") else cards[0]).uses
         await savepoint.rollback()
         await running.rows(USE_CARD)
-        (await session.get_one(Card, 1)).uses = uses + 10
+        if read.endswith("statement"):
+            await session.execute(update(Card).values(uses=uses + 1))
+        else:
+            (await session.get_one(Card, 1)).uses = uses + 1  # The value that the other transaction has written.
 
     with pytest.raises(UnavailableError, match="with_for_update"):
         async with running.service.transaction() as tx:

@@ -192,7 +192,7 @@ class ExternalExecutor:
                 return progress
 
     async def _finish(self, completed: CompletedCall) -> StoredResult:
-        """Store a call's answer. Its hook keeps competing for a busy row, because a lost answer repeats the call."""
+        """Store a call's answer. Retry if its hook meets a busy row, because losing the answer repeats the call."""
         repeating = tenacity.AsyncRetrying(
             retry=tenacity.retry_if_exception(_is_contention),
             wait=CONFLICT_BACKOFF,
