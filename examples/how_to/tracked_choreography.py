@@ -1,11 +1,12 @@
-"""A service without sagas that starts a choreographed booking and tracks it."""
+"""A service without sagas that starts a choreographed booking, and keeps its status in a table."""
 
 from datetime import datetime
 
 from pydantic import BaseModel
+from sqlalchemy import Column, MetaData, Table, Text
 
-from dockyard import Action, Service, Topic, Transaction
-from dockyard.choreography import ChoreographyTracker, TrackedStep
+from dockyard import Action, Service, Transaction
+from dockyard.choreography import Choreography, ChoreographyStep
 from dockyard.saga import Failure
 
 
@@ -13,24 +14,12 @@ class StayRequested(BaseModel):
     hotel_id: str
 
 
-class StayAborted(BaseModel):
-    code: str
-
-
-class RoomPending(BaseModel):
-    until: datetime
-
-
 class RoomReserved(BaseModel):
     pass
 
 
-class RoomRejected(BaseModel):
-    code: str
-
-
-class RoomReleased(BaseModel):
-    code: str
+class RoomPending(BaseModel):
+    until: datetime
 
 
 class Stay(BaseModel):
@@ -38,46 +27,31 @@ class Stay(BaseModel):
 
 
 RESERVE_ROOM = Action("hotels", "reserve-room", request=StayRequested, result=RoomReserved)
-STAYS = Topic("stays", events=[StayRequested, StayAborted], publishers=["trips"], subscribers=["hotels"])
-ROOMS = Topic(
-    "rooms",
-    events=[RoomPending, RoomReserved, RoomRejected, RoomReleased],
-    publishers=["hotels"],
-    subscribers=["trips"],
-)
+STAY = Choreography("stay", starter="trips", steps=[ChoreographyStep(RESERVE_ROOM, pending=RoomPending)])
 
 service = Service("trips")
-service.publishes(STAYS)
-
-stays = ChoreographyTracker(
-    "stay",
-    start_event=StayRequested,
-    abort_event=StayAborted,
-    steps=[TrackedStep(RESERVE_ROOM, RoomReserved, RoomRejected, RoomReleased)],
-    timeout_seconds=30,
-)
-service.coordinator(choreographies=[stays])
-
-
-@stays.on_abort
-async def abort_stay(tx: Transaction, failure: Failure) -> None:
-    tx.publish(STAYS, StayAborted(code=failure.code))
+stays = service.track(STAY, timeout_seconds=30)
+statuses = Table("statuses", MetaData(), Column("id", Text, primary_key=True), Column("status", Text))
 
 
 @service.command()
 async def request_stay(tx: Transaction, request: StayRequested) -> Stay:
     stay = Stay(id=tx.new_id("stay"))
-    tx.publish(STAYS, request, key=stay.id)
-    stays.start(tx, stay.id)
+    await tx.session.execute(statuses.insert().values(id=stay.id, status="requested"))
+    stays.start(tx, stay.id, request)
     return stay
 
 
-@service.subscribe(ROOMS, *ROOMS.events, tracker=stays)
-async def follow_stay(tx: Transaction, event: object) -> None:
-    match event:
-        case RoomPending(until=until):
-            stays.wait(tx, tx.id, "the hotel's answer", until=until, ended_by=[RoomReserved, RoomRejected])
-        case RoomReserved() if stays.may_complete(tx):
-            stays.end(tx, tx.id)
-        case RoomRejected(code=code) | RoomReleased(code=code):
-            stays.end(tx, tx.id, code)
+@stays.on_success
+async def confirm(tx: Transaction, event: RoomReserved) -> None:
+    await tx.session.execute(statuses.update().where(statuses.c.id == tx.id).values(status="confirmed"))
+
+
+@stays.on_failure
+async def decline(tx: Transaction, failure: Failure) -> None:
+    await tx.session.execute(statuses.update().where(statuses.c.id == tx.id).values(status=failure.code))
+
+
+@stays.on_pending(RoomPending, "the hotel's answer")
+async def wait_for_hotel(tx: Transaction, event: RoomPending) -> datetime:
+    return event.until

@@ -16,7 +16,7 @@ order, shipping = Service("order"), Service("shipping")
 ORDERS = Topic("orders", events=[OrderPlaced], publishers=["order"], subscribers=["shipping"])
 order.publishes(ORDERS)
 
-# The limit is on the age of the oldest event that shipping has not consumed, not on the number of events.
+# The limit is on the age of the events that shipping has not handled, not on their number.
 # The name is "consumer SUBSCRIBER-TOPIC", as in the metric `dockyard_lag_seconds`.
 LAG_SECONDS_MAX = {"consumer shipping-orders": 60}
 order.admission_control(

@@ -4,7 +4,8 @@ from fastapi import Security
 from pydantic import BaseModel, Field
 from sqlalchemy import Column, Integer, MetaData, Table, Text
 
-from dockyard import IdempotencyKey, RejectedError, Service, Topic, Transaction, authenticate
+from dockyard import Action, IdempotencyKey, RejectedError, Service, Transaction, authenticate
+from dockyard.choreography import Choreography
 
 
 class OrderPlaced(BaseModel):
@@ -13,52 +14,59 @@ class OrderPlaced(BaseModel):
     card_token: str = Field(max_length=64)
 
 
-class CardCharged(BaseModel):
+class StockDeducted(OrderPlaced):
     pass
 
 
-class CardDeclined(BaseModel):
-    sku: str
-    quantity: int
+# The services share only these contracts. An action's result is the event to which the next action reacts.
+DEDUCT = Action("order", "deduct", request=OrderPlaced, result=StockDeducted)
+CHARGE = Action("payment", "charge", request=StockDeducted)
+CHECKOUT = Choreography("checkout", starter="order", steps=[DEDUCT, CHARGE])
 
-
-# Each service normally has its own package and database. They share only the topics and their events.
 order, payment = Service("order"), Service("payment")
-ORDERS = Topic("orders", events=[OrderPlaced], publishers=["order"], subscribers=["payment"])
-PAYMENTS = Topic("payments", events=[CardCharged, CardDeclined], publishers=["payment"], subscribers=["order"])
-order.publishes(ORDERS)
-payment.publishes(PAYMENTS)
+order.join(CHECKOUT, DEDUCT)
+payment.join(CHECKOUT, CHARGE)
+checkouts = order.track(CHECKOUT, timeout_seconds=30)  # If a step takes longer, all steps are compensated.
+
 stock = Table("stock", MetaData(), Column("sku", Text, primary_key=True), Column("available", Integer))
 shipments = Table("shipments", stock.metadata, Column("order_id", Text, primary_key=True))
+charges = Table("charges", MetaData(), Column("order_id", Text, primary_key=True))
 
 
-@order.command()  # One transaction for each idempotency key. It returns None or a model, or raises `RejectedError`.
-async def place_order(tx: Transaction, event: OrderPlaced) -> None:
-    # One UPDATE both checks and deducts, so concurrent orders cannot oversell.
+@order.action(DEDUCT)
+async def deduct(tx: Transaction, event: OrderPlaced) -> StockDeducted:
     update = stock.update().where(stock.c.sku == event.sku).values(available=stock.c.available - event.quantity)
     if not await tx.session.scalar(update.where(stock.c.available >= event.quantity).returning(stock.c.sku)):
         raise RejectedError(f"{event.sku} is out of stock", code="out-of-stock")
-    tx.publish(ORDERS, event, key=tx.new_id("order"))  # Subscribers get the key as `tx.id`.
+    return StockDeducted(**event.model_dump())
 
 
-@payment.subscribe(ORDERS, OrderPlaced)
-async def charge(tx: Transaction, event: OrderPlaced) -> None:
-    # Publish a rejection, do not raise it: an error is retried, and the other service would never learn of it.
-    if event.card_token == "tok_declined":  # A stand-in. Never call a real provider inside a transaction.
-        tx.publish(PAYMENTS, CardDeclined(sku=event.sku, quantity=event.quantity), key=tx.id)
-    else:
-        tx.publish(PAYMENTS, CardCharged(), key=tx.id)
+@deduct.compensate  # It runs at most once, and only if `deduct` took effect.
+async def restock(tx: Transaction, event: StockDeducted) -> None:
+    update = stock.update().where(stock.c.sku == event.sku).values(available=stock.c.available + event.quantity)
+    await tx.session.execute(update)
 
 
-@order.subscribe(PAYMENTS, CardCharged)
-async def ship(tx: Transaction, event: CardCharged) -> None:
+@payment.action(CHARGE)  # A stand-in. To call a real provider, use `external_action`.
+async def charge(tx: Transaction, event: StockDeducted) -> None:
+    if event.card_token == "tok_declined":
+        raise RejectedError("the card was declined", code="card-declined")  # Becomes the event `ChargeRejected`.
+    await tx.session.execute(charges.insert().values(order_id=tx.id))
+
+
+@charge.compensate
+async def refund(tx: Transaction, result: None) -> None:
+    await tx.session.execute(charges.delete().where(charges.c.order_id == tx.id))
+
+
+@checkouts.on_success
+async def ship(tx: Transaction, event: object) -> None:
     await tx.session.execute(shipments.insert().values(order_id=tx.id))
 
 
-@order.subscribe(PAYMENTS, CardDeclined)  # The compensation. It takes effect once, even if the event arrives twice.
-async def restock(tx: Transaction, event: CardDeclined) -> None:
-    update = stock.update().where(stock.c.sku == event.sku).values(available=stock.c.available + event.quantity)
-    await tx.session.execute(update)
+@order.command()
+async def place_order(tx: Transaction, event: OrderPlaced) -> None:
+    checkouts.start(tx, tx.new_id("order"), event)  # All handlers of this flow get its id as `tx.id`.
 
 
 @order.app.post("/orders", status_code=202, dependencies=[Security(authenticate)])

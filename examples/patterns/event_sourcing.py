@@ -49,7 +49,7 @@ async def place_order(tx: Transaction, event: Placed) -> OrderId:
 
 @service.command()
 async def refund_order(tx: Transaction, request: OrderId) -> None:
-    order = await tx.load(Order, request.id)  # No lock: of two concurrent changes, one fails and can be retried.
+    order = await tx.load(Order, request.id)  # No lock: of two concurrent changes, one runs again.
     order.refund()
 
 

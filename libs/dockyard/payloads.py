@@ -31,6 +31,8 @@ QUOTED_VALUES = re.compile(
     r"(?=\n\[SQL: |\n\nThe above exception|\n\nDuring handling|\Z)",
     re.DOTALL,
 )
+# The input in the text of Pydantic's `ValidationError`.
+VALIDATED_INPUT = re.compile(r"input_value=.*, (?=input_type=)")
 UNSET_KEY = "$dockyard.unset"
 PLAIN_TYPES = {str, int, bool, float, NoneType}
 # The protobuf messages whose JSON keys are not the names of their fields.
@@ -327,8 +329,8 @@ def hide_quoted_values(error_text: str) -> str:
 
 
 def describe_exception(error: BaseException) -> str:
-    """Return an exception's type and text for a record that is stored, without the column values that it may quote."""
-    return hide_quoted_values(f"{type(error).__name__}: {error}")
+    """Return an exception's type and text for a record that is stored, without the values that libraries quote."""
+    return VALIDATED_INPUT.sub("", hide_quoted_values(f"{type(error).__name__}: {error}"))
 
 
 def contains_nul(value: Any) -> bool:

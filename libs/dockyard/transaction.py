@@ -121,6 +121,7 @@ class Transaction:
             ValueError: If the topic or the event type is not declared, or the key is empty.
             InvalidRequestError: If the encoded event is over 256 KiB, or the key is over 1,024 bytes.
         """
+        topic.refuse_if_choreographed()
         publisher = self.unit.context.get(Publisher)
         publisher.add(self.unit, topic, event, self.id if key is None else key, self.traceparent, lazy=lazy)
 

@@ -13,7 +13,7 @@ from order.customers import lock_customer
 from order.domain import Order, OrderStatus
 from order.service import orders, service
 from shop.scopes import GUEST
-from shop.topics import CHECKOUTS, ORDERS
+from shop.topics import CHECKOUTS
 
 RATE_LIMIT_WINDOW_SECONDS = 10
 GUEST_RATE = RateLimitPolicy("guest-orders", 5, 30)
@@ -27,11 +27,9 @@ STALL_SECONDS_MAX, MESSAGE_LAG_SECONDS_MAX = 8.0, 300.0
 LAG_SECONDS_MAX = {
     **{f"stalled sagas {saga}": STALL_SECONDS_MAX for saga in ("checkout", "checkout-tcc", "checkout-twophase")},
     "outbox": MESSAGE_LAG_SECONDS_MAX,
-    **{
-        f"consumer {subscriber}-{topic.name}": MESSAGE_LAG_SECONDS_MAX
-        for topic in (ORDERS, CHECKOUTS)
-        for subscriber in topic.subscribers
-    },
+    # The export to Kafka is not listed, because orders must continue during an outage of Kafka.
+    "consumer shipping-orders": MESSAGE_LAG_SECONDS_MAX,
+    **{f"consumer {subscriber}-{CHECKOUTS.name}": MESSAGE_LAG_SECONDS_MAX for subscriber in CHECKOUTS.subscribers},
 }
 
 

@@ -5,7 +5,6 @@ from prometheus_client import Counter, Histogram
 from dockyard import Transaction
 from dockyard.grpc import to_message
 from order.domain import (
-    CHOREOGRAPHED,
     COORDINATIONS,
     CancelRequested,
     Order,
@@ -54,17 +53,12 @@ service.publishes(ORDERS)
 
 @orders.on_event
 def publish(tx: Transaction, order: Order, event: OrderEvent) -> None:
-    """Add an event's message to the outbox. Only a choreographed checkout waits for one, so the others are batched."""
-    is_choreographed = order.coordination == CHOREOGRAPHED
+    """Add an event's message to the outbox. No checkout waits for one, so they are batched."""
     if isinstance(event, OrderPlaced):
-        # `choreography.start_checkout` publishes its own, which also has the card and the address.
-        if not is_choreographed:
-            placed = to_message(
-                events_pb2.OrderPlaced, event, ship_to=None, card=None, time_left_ms=None, cannot_wait=None
-            )
-            tx.publish(ORDERS, placed, key=order.id, lazy=True)
+        placed = to_message(events_pb2.OrderPlaced, event, ship_to=None, card=None, time_left_ms=None, cannot_wait=None)
+        tx.publish(ORDERS, placed, key=order.id, lazy=True)
     elif (message_type := MESSAGE_TYPES.get(type(event))) is not None:
-        tx.publish(ORDERS, to_message(message_type, event, order_id=order.id), key=order.id, lazy=not is_choreographed)
+        tx.publish(ORDERS, to_message(message_type, event, order_id=order.id), key=order.id, lazy=True)
 
 
 @orders.on_event

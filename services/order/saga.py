@@ -13,7 +13,6 @@ from dockyard import Saga, SagaRun, Transaction
 from dockyard.grpc import to_message
 from dockyard.saga import PendingStep
 from order.admin import UncoordinatedCheckouts
-from order.choreography import checkouts
 from order.customers import is_too_large_to_wait
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE, ErasableAddress, Order, OrderLine
 from order.erasure_saga import ERASURE, ErasureInput, record_progress
@@ -127,6 +126,4 @@ async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
         sagas.start(tx, ERASURE, *next_saga)
 
 
-sagas = service.coordinator(
-    *CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, choreographies=[checkouts], transactions=UncoordinatedCheckouts()
-)
+sagas = service.coordinator(*CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, transactions=UncoordinatedCheckouts())

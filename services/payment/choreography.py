@@ -1,12 +1,12 @@
-"""The payment service's rules in the choreographed checkout."""
+"""The payment service's step in the choreographed checkout."""
 
 from dockyard import PendingError, Transaction
-from dockyard.choreography import ActionRule, CompensationRule, Publish
+from payment.service import service
 from shop.actions import CHARGE, CONFIRMATION_URL
-from shop.checkout_events import publish_compensation, publish_rejection, time_left, to_timestamp
+from shop.checkout_events import time_left, to_timestamp
+from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
 from shop.events.v1 import events_pb2 as events
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
-from shop.topics import CHECKOUTS
 
 
 def _charge_request(event: events.StockDeducted) -> ChargeCard:
@@ -31,21 +31,11 @@ def _payment_pending(tx: Transaction, event: object, pending: PendingError) -> e
     )
 
 
-RULES = (
-    ActionRule(
-        CHECKOUTS,
-        events.StockDeducted,
-        CHARGE,
-        request=_charge_request,
-        expires_after=time_left,
-        on_success=Publish(CHECKOUTS, events.PaymentCharged, _payment_charged),
-        on_rejection=publish_rejection(events.PaymentRejected),
-        on_pending=Publish(CHECKOUTS, events.PaymentPending, _payment_pending),
-    ),
-    CompensationRule(
-        CHECKOUTS, events.ShipmentRejected, CHARGE, on_success=publish_compensation(events.PaymentRefunded)
-    ),
-    CompensationRule(
-        CHECKOUTS, events.ShipmentCancelled, CHARGE, on_success=publish_compensation(events.PaymentRefunded)
-    ),
+service.join(
+    CHOREOGRAPHED_CHECKOUT,
+    CHARGE,
+    request=_charge_request,
+    completed=_payment_charged,
+    pending=_payment_pending,
+    expires_after=time_left,
 )

@@ -1,8 +1,7 @@
-"""The entry point of the payment service, which adds its APIs and choreography rules."""
+"""The entry point of the payment service, which adds its APIs and its choreographed step."""
 
-from payment import webhooks
+from payment import choreography, webhooks  # noqa: F401  (imported to register)
 from payment.api import router
-from payment.choreography import RULES
 from payment.grpc import PaymentServicer
 from payment.service import service
 from shop.payment.v1.payment_pb2_grpc import add_PaymentServiceServicer_to_server
@@ -12,4 +11,3 @@ __all__ = ["service"]
 service.app.include_router(router)
 service.app.include_router(webhooks.router)
 service.add_servicer("shop.payment.v1.PaymentService", PaymentServicer, add_PaymentServiceServicer_to_server)
-service.choreography(RULES, coordinator="order")

@@ -1,7 +1,7 @@
-"""The entry point of the shipping service, which adds its APIs and choreography rules."""
+"""The entry point of the shipping service, which adds its APIs and its choreographed step."""
 
+from shipping import choreography  # noqa: F401  (imported to register)
 from shipping.api import router
-from shipping.choreography import RULES
 from shipping.grpc import ShippingServicer
 from shipping.service import service
 from shop.shipping.v1.shipping_pb2_grpc import add_ShippingServiceServicer_to_server
@@ -10,4 +10,3 @@ __all__ = ["service"]
 
 service.app.include_router(router)
 service.add_servicer("shop.shipping.v1.ShippingService", ShippingServicer, add_ShippingServiceServicer_to_server)
-service.choreography(RULES, coordinator="order")

@@ -1,16 +1,14 @@
-"""The parts of the choreographed checkout's rules that several services share. See docs/coordination.md."""
+"""The functions on the choreographed checkout's events that several services share. See docs/coordination.md."""
 
 from datetime import datetime
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from dockyard import RejectedError, Transaction
-from dockyard.choreography import Publish
 from shop.events.v1 import events_pb2 as events
-from shop.topics import CHECKOUTS
 
-CHOREOGRAPHED = "choreographed"
+if TYPE_CHECKING:
+    from dockyard import Transaction
 
 
 class CompletedEvent(Protocol):
@@ -18,15 +16,6 @@ class CompletedEvent(Protocol):
 
     @property
     def checkout(self) -> events.Checkout: ...
-
-
-class FailureEvent(Protocol):
-    """An event that reports a rejected or compensated step, or an abort, with the reason why the checkout failed."""
-
-    code: str
-    message: str
-
-    def __init__(self, *, order_id: str, code: str, message: str, at: Timestamp) -> None: ...
 
 
 # The events that start a step, and carry the order's data.
@@ -37,11 +26,6 @@ def to_timestamp(at: datetime) -> Timestamp:
     timestamp = Timestamp()
     timestamp.FromDatetime(at)
     return timestamp
-
-
-def is_choreographed(event: events.OrderPlaced) -> bool:
-    """Return whether an order's checkout advances through events. Otherwise the order service sends commands."""
-    return event.coordination == CHOREOGRAPHED
 
 
 def get_checkout(event: ForwardEvent) -> events.Checkout:
@@ -65,19 +49,6 @@ def time_left(event: ForwardEvent) -> float | None:
     return get_checkout(event).time_left_ms / 1000 or None
 
 
-def publish_rejection(event_type: type[FailureEvent]) -> Publish[Any, RejectedError]:
-    """Declare the event that reports a rejected step with the rejection's code and message."""
-
-    def build(tx: Transaction, cause: ForwardEvent, error: RejectedError) -> FailureEvent:
-        return event_type(order_id=tx.id, code=error.code, message=error.message, at=to_timestamp(tx.now))
-
-    return Publish(CHECKOUTS, event_type, build)
-
-
-def publish_compensation(event_type: type[FailureEvent]) -> Publish[Any, Any]:
-    """Declare the event that reports a compensated step, and passes on the reason why the checkout failed."""
-
-    def build(tx: Transaction, cause: FailureEvent, result: object) -> FailureEvent:
-        return event_type(order_id=tx.id, code=cause.code, message=cause.message, at=to_timestamp(tx.now))
-
-    return Publish(CHECKOUTS, event_type, build)
+def build_failure(tx: "Transaction", event_type: type[Any], code: str, message: str) -> object:
+    """Build the event that reports a rejected or compensated step, or an abort."""
+    return event_type(order_id=tx.id, code=code, message=message, at=to_timestamp(tx.now))

@@ -4,7 +4,7 @@ import os
 from dataclasses import dataclass
 
 from dockyard import Topic, mark_personal
-from shop.checkout_steps import EVENTS_BY_PARTICIPANT, PARTICIPANT_EVENTS, PARTICIPANTS
+from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
 from shop.events.v1 import events_pb2 as events
 
 mark_personal(events.OrderPlaced, "ship_to", subject="customer_id")
@@ -27,17 +27,11 @@ ORDERS = Topic(
         events.OrderShipped,
     ],
     publishers=["order"],
-    # The first participant starts a choreographed checkout. Shipping releases the parcels of confirmed orders.
-    subscribers=[PARTICIPANTS[0], "shipping", *(["order"] if HAS_KAFKA else [])],
+    # Shipping releases the parcels of confirmed orders.
+    subscribers=["shipping", *(["order"] if HAS_KAFKA else [])],
 )
 
-# The steps of the choreographed checkout that follow `OrderPlaced`.
-CHECKOUTS = Topic(
-    "checkouts",
-    events=[*PARTICIPANT_EVENTS, events.CheckoutAborted],
-    publishers={"order": [events.CheckoutAborted], **EVENTS_BY_PARTICIPANT},
-    subscribers=["order", *PARTICIPANTS],
-)
+CHECKOUTS = CHOREOGRAPHED_CHECKOUT.topic
 
 
 @dataclass(frozen=True)

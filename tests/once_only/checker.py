@@ -10,7 +10,8 @@ from typing import NamedTuple
 from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of
 
 PHASES = {"do", "undo", "try", "confirm", "cancel"}
-ANNOUNCEMENT_EFFECTS = {"command", "timer", "subscriber", "projection", "do", "Stored", "on_abort", "undo", "Released"}
+FLOW_EFFECTS = {"do", "on_abort", "undo", "on_failure", "on_success"}
+ANNOUNCEMENT_EFFECTS = {"command", "timer", "subscriber", "projection", *FLOW_EFFECTS}
 # Why a saga may compensate. Any other code is that of a bug.
 FAILURE_CODES = {"as-ordered", "aborted", "hold-expired", "unavailable", "in-doubt"}
 

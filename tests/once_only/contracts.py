@@ -13,6 +13,7 @@ from sqlalchemy import text
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Action, ExecutionMode, ExternalCall, InDoubtError, RejectedError, Topic, Transaction
+from dockyard.choreography import Choreography, ChoreographyStep
 
 SEED_ENV, FAILPOINT_PORT_ENV = "PLAIN_SEED", "PLAIN_FAILPOINT_PORT"
 GROUP_COMMIT_ENV = "PLAIN_GROUP_COMMIT"
@@ -44,26 +45,17 @@ class Announced(BaseModel):
     pass
 
 
-class Withdrawn(BaseModel):
-    pass
-
-
 class Stored(BaseModel):
-    pass
-
-
-class Refused(BaseModel):
-    pass
-
-
-class Released(BaseModel):
-    pass
+    name: str
 
 
 STORE, CHARGE, REVIEW = (Action("depot", name, request=Work, result=Work) for name in ("store", "charge", "review"))
-NEWS = Topic("news", events=[Announced, Withdrawn], publishers=["desk"], subscribers=["depot"])
 NOTICES = Topic("notices", events=[Work], publishers=["desk"], subscribers=["depot"])
-STOCK = Topic("stock", events=[Stored, Refused, Released], publishers=["depot"], subscribers=["desk"])
+# The depot lets the second step expire, so the deadline aborts each of these flows.
+STALLING = Choreography(
+    "stalling", starter="desk", started=Announced, steps=[ChoreographyStep(STORE, completed=Stored), CHARGE]
+)
+COMPLETING = Choreography("completing", starter="desk", steps=[ChoreographyStep(STORE, completed=Stored)])
 
 
 async def append(tx: Transaction, what: str, *, subject: str = "", step: str = "") -> None:

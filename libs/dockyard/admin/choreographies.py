@@ -1,6 +1,6 @@
 """Tracked choreographies in the admin API: lists, timelines and operators' actions. See ADR 15."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 
 from sqlalchemy import TextClause, text
@@ -65,15 +65,13 @@ class ChoreographySource:
 
     def __init__(
         self,
-        get_context: Callable[[], FrameworkContext],
+        context: FrameworkContext,
         trackers: Sequence[ChoreographyTracker],
         own: DistributedTransactionSource | None,
     ) -> None:
-        self._get_context = get_context
+        self._context = context
         self._trackers = {tracker.kind: tracker for tracker in trackers}
         self._own = own
-        if len(self._trackers) < len(trackers):
-            raise ValueError("each choreography of a service needs its own `kind`")
 
     async def list_page(self, query: DistributedTransactionQuery) -> Sequence[DistributedTransactionSummary]:
         """Return at least the first `query.limit` distributed transactions that match a query."""
@@ -84,7 +82,7 @@ class ChoreographySource:
 
     async def filter_unfinished(self, transaction_ids: Sequence[str]) -> Collection[str]:
         """Return the distributed transactions that are unfinished, or tracked and ended within the retention period."""
-        seconds = self._get_context().settings.transaction_history_retention_days * SECONDS_PER_DAY
+        seconds = self._context.settings.transaction_history_retention_days * SECONDS_PER_DAY
         tracked = (await self._fetch(SELECT_RETAINED, {"ids": list(transaction_ids), "seconds": seconds})).column()
         return {*tracked, *(await self._own.filter_unfinished(transaction_ids) if self._own else ())}
 
@@ -102,12 +100,12 @@ class ChoreographySource:
         if row is None or row.kind not in self._trackers:
             return own
         events = await self._fetch(SELECT_EVENTS, {"id": transaction_id})
-        return build_timeline(self._get_context().name, self._trackers[row.kind], row, events, own)
+        return build_timeline(self._context.name, self._trackers[row.kind].choreography, row, events, own)
 
     def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline:
         """Credit the events in a result of `get_timeline` to the participants. Only a tracked one has steps."""
         tracker = self._trackers.get(timeline.kind)
-        return credit_reactions(tracker, timeline, trails) if tracker and timeline.steps else timeline
+        return credit_reactions(tracker.choreography, timeline, trails) if tracker and timeline.steps else timeline
 
     async def act(self, tx: Transaction, request: OperatorRequest, transaction: DistributedTransactionSummary) -> None:
         """Apply an operator's action. Raises `ConflictError` if the current state does not allow it."""
@@ -129,7 +127,7 @@ class ChoreographySource:
                 await tracker.abort(tx, tx.id, row.failure_code, "republished by an operator")
             case OperatorActionType.CLOSE:
                 _require_closable(row, request, transaction, tx.unit.context.clock.now() - row.last_progress_at)
-                await tracker.close(tx, tx.id, Failure(FORCE_CLOSED, "closed by an operator"))
+                await tracker.close(tx, Failure(FORCE_CLOSED, "closed by an operator"))
             case _:
                 raise ConflictError(
                     f"{request.action_type} is not possible because a choreography has no coordinator;"
@@ -138,7 +136,7 @@ class ChoreographySource:
                 )
 
     async def _fetch(self, statement: TextClause, values: Mapping[str, object]) -> Rows:
-        async with self._get_context().database.read() as connection:
+        async with self._context.database.read() as connection:
             return await connection.execute(statement, values)
 
 

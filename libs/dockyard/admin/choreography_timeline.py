@@ -16,8 +16,8 @@ from dockyard.admin.types import (
     TimelineEntry,
     TimelineEntryKind,
 )
+from dockyard.choreography.declarations import Choreography, ChoreographyStep
 from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, RUNNING, WAITING
-from dockyard.choreography.tracker import ChoreographyTracker, TrackedStep
 from dockyard.db.connection import Row
 from dockyard.errors import format_error
 from dockyard.idempotency.barrier import Operation
@@ -54,10 +54,10 @@ def summarise(row: Row) -> DistributedTransactionSummary:
 
 
 def build_timeline(
-    service: str, tracker: ChoreographyTracker, row: Row, events: Sequence[Row], own: Timeline | None
+    service: str, choreography: Choreography, row: Row, events: Sequence[Row], own: Timeline | None
 ) -> Timeline:
     """Return a choreography's timeline. The entries of `own`, if given, replace those for its start, abort and end."""
-    is_undoing = row.status == RUNNING and row.last_event in _backward_events(tracker.steps)
+    is_undoing = row.status == RUNNING and row.last_event in _backward_events(choreography.steps)
     entries = own.entries if own else _lifecycle_entries(service, row)
     return Timeline(
         transaction_id=row.transaction_id,
@@ -67,7 +67,7 @@ def build_timeline(
         waits_for=_describe_wait(row),
         waits_since=None if row.status == ENDED else row.last_progress_at,
         entries=(*entries, *_consumed_entries(service, events)),
-        steps=tuple(_describe_steps(tracker, row, events)),
+        steps=tuple(_describe_steps(choreography, row, events)),
     )
 
 
@@ -81,24 +81,25 @@ def _describe_wait(row: Row) -> str:
     return f"the next event after {row.last_event}" if row.last_event else "the first participant event"
 
 
-def _backward_events(steps: Sequence[TrackedStep]) -> Collection[str]:
-    return {event.__name__ for step in steps for event in (step.rejected, step.compensated) if event}
+def _backward_events(steps: Sequence[ChoreographyStep]) -> Collection[str]:
+    return {event.__name__ for step in steps for event in (step.rejected, step.compensated)}
 
 
-def _describe_steps(tracker: ChoreographyTracker, row: Row, events: Sequence[Row]) -> Iterator[StepProgress]:
+def _describe_steps(choreography: Choreography, row: Row, events: Sequence[Row]) -> Iterator[StepProgress]:
     """Yield the progress of each participant's step, as far as its events have reached this service."""
     details = {event.event: event.detail for event in events}
     is_ended = row.status == ENDED
-    is_forward = row.status not in {ABORTED, PARKED} and details.keys().isdisjoint(_backward_events(tracker.steps))
+    is_forward = row.status not in {ABORTED, PARKED} and details.keys().isdisjoint(_backward_events(choreography.steps))
     next_status: StepStatus = "running" if is_forward and not is_ended else "unknown"
-    event_before = tracker.start_event.__name__
-    for stage, step in enumerate(tracker.steps):
+    event_before = choreography.started.__name__
+    for stage, step in enumerate(choreography.steps):
         # The names of the step's events, or empty for those that have not arrived.
         completed, rejected, compensated = (
-            event.__name__ if event and event.__name__ in details else "" for event in step[1:4]
+            event.__name__ if event.__name__ in details else ""
+            for event in (step.completed, step.rejected, step.compensated)
         )
         status = "done" if completed else "rejected" if rejected else next_status
-        is_outstanding = completed and step.compensated and not is_forward and not is_ended
+        is_outstanding = completed and not is_forward and not is_ended
         yield StepProgress(
             name=step.action.name,
             service=step.action.participant,
@@ -131,23 +132,23 @@ def _consumed_entries(service: str, events: Sequence[Row]) -> Iterator[TimelineE
         yield TimelineEntry(event.at, service, description, detail=event.detail, kind=MESSAGE)
 
 
-def credit_reactions(tracker: ChoreographyTracker, timeline: Timeline, trails: Trails) -> Timeline:
+def credit_reactions(choreography: Choreography, timeline: Timeline, trails: Trails) -> Timeline:
     """Replace the entries for the steps' received events with entries of the participants that published them.
 
     A participant commits an event together with its effect. So its audit trail proves and dates the event, which this
     service may consume only after the next participant has reacted. Without the trail, the time of receipt is used.
     """
     received = {entry.description: entry for entry in reversed(timeline.entries)}
-    replaced = {event: RECEIVED + event.__name__ for step in tracker.steps for event in step[1:] if event}
+    replaced = {event: RECEIVED + event.__name__ for step in choreography.steps for event in step.events}
     times = {event: received[text].at for event, text in replaced.items() if text in received}
-    times.update(item for step in tracker.steps for item in _list_published(step, trails, timeline.state))
+    times.update(item for step in choreography.steps for item in _list_published(step, trails, timeline.state))
     # A participant also reports a compensation if it had nothing to undo. The event's name would suggest an effect.
-    empty = {step.compensated: step.action.participant for step in tracker.steps if step.completed not in times}
+    empty = {step.compensated: step.action.participant for step in choreography.steps if step.completed not in times}
     entries = [entry for entry in timeline.entries if entry.description not in replaced.values()]
-    for stage, step in enumerate(tracker.steps):
-        for event in (event for event in step[1:] if event and event in times):
+    for step in choreography.steps:
+        for event in (event for event in step.events if event in times):
             text = "passed the compensation on" if event in empty else f"published {event.__name__}"
-            if tracker.is_chain and (trigger := _find_trigger(tracker, stage, event, times)):
+            if trigger := _find_trigger(choreography, step, event, times):
                 name = f"{empty[trigger]}'s event" if trigger in empty else trigger.__name__
                 text = f"reacted to {name}, {text}"
             detail = own.detail if (own := received.get(replaced[event])) else ""
@@ -155,7 +156,7 @@ def credit_reactions(tracker: ChoreographyTracker, timeline: Timeline, trails: T
     return replace(timeline, entries=tuple(entries))
 
 
-def _list_published(step: TrackedStep, trails: Trails, state: str) -> Iterator[tuple[type, datetime]]:
+def _list_published(step: ChoreographyStep, trails: Trails, state: str) -> Iterator[tuple[type, datetime]]:
     """Yield the type and the time of each event that a step has published, according to its audit trail."""
     trail = trails.get(step.action.participant)
     forward = {TrailOutcome.APPLIED: step.completed, TrailOutcome.REJECTED: step.rejected}
@@ -169,14 +170,15 @@ def _list_published(step: TrackedStep, trails: Trails, state: str) -> Iterator[t
             yield event, record.at
 
 
-def _find_trigger(tracker: ChoreographyTracker, stage: int, event: type, times: Mapping[Any, datetime]) -> type | None:
-    """Return the event to which a step of a chain reacted with `event`, or None if that is not known."""
-    steps = tracker.steps
-    if steps[stage].pending in times and event in {steps[stage].completed, steps[stage].rejected}:
+def _find_trigger(
+    choreography: Choreography, step: ChoreographyStep, event: type, times: Mapping[Any, datetime]
+) -> type | None:
+    """Return the event to which a step reacted with `event`, or None if that is not known."""
+    if step.pending in times and event in {step.completed, step.rejected}:
         return None  # An outside system or a compensation has ended the wait.
-    if event is not steps[stage].compensated:
-        return steps[stage - 1].completed if stage else tracker.start_event
-    if stage == len(steps) - 1:
-        return tracker.abort_event
-    candidates = steps[stage + 1].rejected, steps[stage + 1].compensated
+    if event is not step.compensated:
+        return choreography.action_trigger(step)
+    if step is choreography.steps[-1]:
+        return choreography.aborted
+    candidates = choreography.compensation_triggers(step)
     return min((event for event in candidates if event in times), key=times.__getitem__, default=None)

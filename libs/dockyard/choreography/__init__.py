@@ -1,34 +1,22 @@
 """Choreographed sagas, in which services react to each other's events and no coordinator sends commands.
 
-Each service declares its part as rules. A rule runs one of the service's actions, or that action's compensation, and
-publishes the event that triggers the next service:
+The services share a `Choreography`, which lists their actions in order. Each participant joins it, and one service
+starts its flows and tracks their deadlines:
 
 ```python
-service.choreography(
-    [
-        ActionRule(
-            TRIPS,
-            TripRequested,
-            RESERVE_ROOM,
-            request=lambda trip: RoomRequest(hotel_id=trip.hotel_id),
-            on_success=Publish(BOOKINGS, RoomReserved, lambda tx, trip, room: RoomReserved(price=room.price)),
-            on_rejection=Publish(BOOKINGS, RoomRejected, lambda tx, trip, error: RoomRejected(code=error.code)),
-        ),
-        CompensationRule(BOOKINGS, SeatRejected, RESERVE_ROOM),
-    ]
-)
+BOOKING = Choreography("booking", starter="trips", steps=[RESERVE_ROOM, BOOK_SEAT])
+
+hotels.join(BOOKING, RESERVE_ROOM)
+flights.join(BOOKING, BOOK_SEAT)
+bookings = trips.track(BOOKING, timeout_seconds=30)
+
+bookings.start(tx, tx.new_id("trip"), TripRequested(hotel_id="ritz"))
 ```
 
-The event's key is the transaction id. The handlers are the ones that `Service.action` declares for orchestrated sagas,
-with the same guarantees: a duplicate has no effect, and a compensation that arrives before its action wins. The action,
-the record that the event was consumed and the published event commit together. For an external action, the event is
-published by the transaction that records the outside system's response.
-
-A rule accepts an event only from a service that may publish its type, so a topic with several publishers must list the
-types of each. A rule ignores an event if a saga or the service's own API has run its action for that transaction id.
-
-No service sees the whole flow, so check it in a test with `validate_rules`. The
-service that starts the saga follows it with a `ChoreographyTracker`, which aborts it if it does not end in time.
+The handlers are the ones that `Service.action` declares for orchestrated sagas, with the same guarantees: an action
+takes effect at most once for each flow, its compensation runs only if it did, and a compensation that arrives first
+blocks it. The action, the record that the event was consumed and the next event commit together. For an external
+action, the event is published by the transaction that records the outside system's response.
 
 For a reaction that needs no compensation, `Service.subscribe` is enough.
 """

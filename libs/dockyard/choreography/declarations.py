@@ -1,105 +1,158 @@
-"""The rules of a choreographed saga: on an event, run an action or its compensation, and publish the outcome."""
+"""The contract of a choreographed saga: its steps, their events, and the events to which each step reacts."""
 
-from collections.abc import Callable
-from dataclasses import KW_ONLY, dataclass
-from typing import Any, Generic, TypeVar
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import make_dataclass
+from types import NoneType
+from typing import TYPE_CHECKING, Any
 
-from dockyard.errors import PendingError, RejectedError
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
-from dockyard.transaction import Transaction
 
-EventT = TypeVar("EventT")
-OutcomeT = TypeVar("OutcomeT")
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
+if TYPE_CHECKING:
+    from dockyard.transaction import Transaction
+
+FAILURE_FIELDS = ("code", "message")
 
 
-@dataclass(frozen=True, slots=True)
-class Publish(Generic[EventT, OutcomeT]):
-    """The event with which a rule reports an outcome. It has the key of the event that triggered the rule.
+class ChoreographyStep:
+    """An action, and the types of the events that report its outcomes. Use it to replace the default events.
+
+    Args:
+        action: The action, which needs a compensation.
+        completed: Reports a success. Defaults to the action's result type. For an action `book-seat` without a result,
+            it defaults to an empty `BookSeatCompleted`.
+        rejected: Reports a rejection, in the fields `code` and `message`. Defaults to `BookSeatRejected`.
+        compensated: Reports that the action is not in effect, with the same fields. Defaults to `BookSeatCompensated`.
+        pending: Reports that an external action has raised `PendingError`. By default no event does, so the usual
+            timeout applies. See `ChoreographyTracker.on_pending`.
+    """
+
+    def __init__(
+        self,
+        action: Action[Any, Any],
+        *,
+        completed: type[Any] | None = None,
+        rejected: type[Any] | None = None,
+        compensated: type[Any] | None = None,
+        pending: type[Any] | None = None,
+    ) -> None:
+        self.action = action
+        self.completed: type[Any] = completed or action.result_codec.type
+        if self.completed is NoneType:
+            self.completed = _create_event_type(action.name, "Completed", fields=())
+        self.rejected = rejected or _create_event_type(action.name, "Rejected")
+        self.compensated = compensated or _create_event_type(action.name, "Compensated")
+        self.pending = pending
+
+    @property
+    def events(self) -> list[type[Any]]:
+        """The types of all of the step's events."""
+        return [event for event in (self.completed, self.rejected, self.compensated, self.pending) if event]
+
+
+class Choreography:
+    """A chain of actions that trigger each other through events. Declare it in a module that its services import.
+
+    Each step runs on the previous one's `completed` event, and is compensated on the next one's `rejected` or
+    `compensated` event. An abort compensates the last step first. One run of a choreography is a *flow*.
+
+    Args:
+        name: The name of the choreography and of its topic. See `Topic`.
+        starter: The service that starts and tracks the flows. It may also have steps.
+        steps: The actions, in order. To change them while flows are unfinished, declare a second choreography.
+        started: The type of the first event. Defaults to the request type of the first action.
+        aborted: The type of the event that aborts a flow, with the fields `code` and `message`. For a choreography
+            `booking`, it defaults to `BookingAborted`.
+        build_failure: Takes the transaction, the type of a `rejected`, `compensated` or `aborted` event, a code and a
+            message, and returns the event. Pass it if these events have further fields.
 
     Attributes:
-        topic: The topic to publish to.
-        event_type: The type of the event, for `validate_rules`.
-        build: Takes the transaction, the triggering event and the outcome, and returns an ``event_type``. The outcome
-            is the action's result for ``on_success``, the `RejectedError` for ``on_rejection``, and the `PendingError`
-            for ``on_pending``.
+        topic: The topic of the events. Only `Service.join` and `Service.track` publish to it and handle its events.
+        steps: Each step as a `ChoreographyStep`.
 
     Raises:
-        ValueError: If the topic does not declare the event type.
+        ValueError: If there is no step, or an action or an event type occurs twice.
     """
 
-    topic: Topic
-    event_type: type
-    build: Callable[[Transaction, EventT, OutcomeT], object]
+    def __init__(
+        self,
+        name: str,
+        *,
+        starter: str,
+        steps: Sequence[Action[Any, Any] | ChoreographyStep],
+        started: type[Any] | None = None,
+        aborted: type[Any] | None = None,
+        build_failure: Callable[["Transaction", type[Any], str, str], object] | None = None,
+    ) -> None:
+        self.name = name
+        self.starter = starter
+        self.steps = tuple(ChoreographyStep(step) if isinstance(step, Action) else step for step in steps)
+        if not steps or len({(step.action.participant, step.action.name) for step in self.steps}) < len(steps):
+            raise ValueError(f"the choreography {name} needs at least one step, and another action for each")
+        self.started: type[Any] = started or self.steps[0].action.request_codec.type
+        self.aborted = aborted or _create_event_type(name, "Aborted")
+        self.build_failure = build_failure or _build_plain_failure
+        self.topic = self._create_topic()
+        if build_failure is None:
+            for event_type in self.failure_events:
+                _check_failure_fields(event_type)
 
-    def __post_init__(self) -> None:
-        self.topic.codec(self.event_type)
+    def action_trigger(self, step: ChoreographyStep) -> type[Any]:
+        """Return the type of the event on which a step's action runs."""
+        index = self.steps.index(step)
+        return self.started if index == 0 else self.steps[index - 1].completed
 
+    def compensation_triggers(self, step: ChoreographyStep) -> list[type[Any]]:
+        """Return the types of the events on which a step is compensated."""
+        if step is self.steps[-1]:
+            return [self.aborted]
+        following = self.steps[self.steps.index(step) + 1]
+        return [following.rejected, following.compensated]
 
-@dataclass(frozen=True, slots=True)
-class ActionRule(Generic[EventT, RequestT, ResultT]):
-    """A rule that runs one of the service's actions when an event arrives. The event's key is the transaction id.
+    @property
+    def failure_events(self) -> list[type[Any]]:
+        """The types of the events that travel backwards."""
+        return [self.aborted, *(event for step in self.steps for event in (step.rejected, step.compensated))]
 
-    The action takes effect at most once per transaction id, and is rejected if its compensation arrived first.
+    @property
+    def signature(self) -> str:
+        """The steps and events in order, which must not change while a flow is unfinished."""
+        names = [self.name, self.started.__name__, self.aborted.__name__]
+        for step in self.steps:
+            names += [f"{step.action.participant}.{step.action.name}", *(event.__name__ for event in step.events)]
+        return ", ".join(names)
 
-    Attributes:
-        topic: The topic of the triggering event.
-        on: The type of the triggering event.
-        action: The action to run.
-        request: Builds the action's request from the event. An invalid request is stored as a rejection.
-        on_success: The event to publish if the action succeeds. By default, none.
-        on_rejection: The event to publish if the action is rejected. By default, the rejection is only logged.
-        on_pending: The event to publish, once, if an external action answers that it is pending. By default, none. The
-            action's timeout does not cancel it: an event for its `CompensationRule` does.
-        when: A filter. An event for which it returns False is skipped.
-        expires_after: Returns for how many seconds after its publication the event may start the action, or None for no
-            limit. A later event is dropped. Use it if the service that started the saga aborts it after that time, so
-            that a backlog is not first executed and then compensated.
-    """
-
-    topic: Topic
-    on: type[EventT]
-    action: Action[RequestT, ResultT]
-    _: KW_ONLY
-    request: Callable[[EventT], RequestT]
-    on_success: Publish[EventT, ResultT] | None = None
-    on_rejection: Publish[EventT, RejectedError] | None = None
-    on_pending: Publish[EventT, PendingError] | None = None
-    when: Callable[[EventT], bool] | None = None
-    expires_after: Callable[[EventT], float | None] | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class CompensationRule(Generic[EventT, ResultT]):
-    """A rule that compensates one of the service's actions when an event arrives with that action's transaction id.
-
-    The rule also succeeds if the action has not run, and then prevents it from running later. It never expires. If the
-    compensation is rejected, the event becomes a dead letter, because the action is still in effect.
-
-    Attributes:
-        topic: The topic of the triggering event.
-        on: The type of the triggering event.
-        action: The action to compensate.
-        on_success: The event to publish afterwards. Its outcome is the action's result, or None if there was nothing
-            to compensate. By default, no event is published.
-        when: A filter. An event for which it returns False is skipped.
-    """
-
-    topic: Topic
-    on: type[EventT]
-    action: Action[Any, ResultT]
-    _: KW_ONLY
-    on_success: Publish[EventT, ResultT | None] | None = None
-    when: Callable[[EventT], bool] | None = None
-
-
-Rule = ActionRule[Any, Any, Any] | CompensationRule[Any, Any]
-"""A rule of either kind, as accepted by `Service.choreography`."""
+    def _create_topic(self) -> Topic:
+        publishers = {self.starter: [self.started, self.aborted]}
+        for step in self.steps:
+            publishers.setdefault(step.action.participant, []).extend(step.events)
+        events = [event for own in publishers.values() for event in own]
+        names = [event.__name__ for event in events]
+        if repeated := [name for name in names if names.count(name) > 1]:
+            raise ValueError(
+                f"the event {repeated[0]} has two meanings in the choreography {self.name}: give each action its own"
+                " name and result type, or choose its events with `ChoreographyStep`"
+            )
+        topic = Topic(self.name, events=events, publishers=publishers, subscribers=list(publishers))
+        topic.is_choreographed = True
+        return topic
 
 
-def get_publications(rule: Rule) -> list[Publish[Any, Any]]:
-    """Return the events that a rule can publish."""
-    others = (rule.on_rejection, rule.on_pending) if isinstance(rule, ActionRule) else ()
-    return [publish for publish in (rule.on_success, *others) if publish is not None]
+def _create_event_type(name: str, suffix: str, fields: Sequence[str] = FAILURE_FIELDS) -> type[Any]:
+    prefix = "".join(word.capitalize() for word in re.split(r"[-_.]", name))
+    return make_dataclass(prefix + suffix, [(field, str) for field in fields], frozen=True)
+
+
+def _build_plain_failure(_tx: object, event_type: type[Any], code: str, message: str) -> object:
+    return event_type(code=code, message=message)
+
+
+def _check_failure_fields(event_type: type[Any]) -> None:
+    problem = f"{event_type.__name__} needs the text fields `code` and `message`; to fill others, pass `build_failure`"
+    try:
+        event = _build_plain_failure(None, event_type, "code", "message")
+    except (TypeError, ValueError) as error:
+        raise ValueError(problem) from error
+    if not all(hasattr(event, field) for field in FAILURE_FIELDS):
+        raise ValueError(problem)

@@ -1,7 +1,7 @@
 """Storage for the events that triggered an external action whose outcome is not yet known.
 
 The consumer's transaction stores the event. The transaction that records the outside system's response removes it and
-publishes the rule's result event, so a crash in between loses nothing.
+publishes the step's event, so a crash in between loses nothing.
 """
 
 from collections.abc import Mapping, Sequence
@@ -40,7 +40,7 @@ SELECT_EVENT = text(
 
 
 class DeferredEvent(NamedTuple):
-    """A serialized triggering event. `cause` names its topic and type, and so identifies the rule."""
+    """A serialized triggering event. `cause` names its topic and type, and so identifies the step."""
 
     cause: str
     data: bytes

@@ -1,25 +1,26 @@
 """A choreographed saga's reactions: an event triggers an action, and the action's outcome becomes the next event.
 
-`RuleRunner._execute` runs the action or compensation that an event's rule names. `_publish_outcome` adds the next event
-to the transaction that records the outcome. See docs/patterns/choreography.md.
+See docs/patterns/choreography.md.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
+from types import NoneType
 from typing import Any
 
 import pydantic
 from google.protobuf.message import Message
 from sqlalchemy import text
 
-from dockyard.choreography.declarations import ActionRule, Rule
+from dockyard.choreography.declarations import Choreography, ChoreographyStep
 from dockyard.choreography.deferred_events import DeferredEvent, read_deferred, store_deferred, take_deferred
-from dockyard.choreography.flow import find_duplicate_rules
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import (
     DockyardError,
+    IdempotencyKeyReusedError,
     InvalidRequestError,
     PendingError,
     RejectedError,
@@ -32,10 +33,11 @@ from dockyard.idempotency.barrier import BarrierClaimRequest, BarrierKey, Operat
 from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.idempotency.postgres_barrier import PostgresBarrier, may_be_purged_sql
 from dockyard.idempotency.results import from_outcome, known_result, record_outcomes, to_stored
-from dockyard.messaging.subscriptions import ReceivedEvent, Subscription
-from dockyard.messaging.topics import Topic
+from dockyard.messaging.outbox import Publisher
+from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.participant.action_command import ActionCommand, Pending, RecordedOutcomes, outcome_listeners
-from dockyard.participant.registered_actions import ParticipantRuntime
+from dockyard.participant.registered_actions import ParticipantRuntime, RegisteredAction
+from dockyard.payload_types import annotations_of, is_model
 from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
@@ -44,199 +46,235 @@ from dockyard.transaction import Transaction
 log = get_logger(__name__)
 
 
-def _publish_outcome(rule: Rule, tx: Transaction, event: object, outcome: Any) -> None:
-    """Publish the rule's event for a result or a rejection. Raise any other error, so that the event is retried."""
-    if not isinstance(outcome, Exception):
-        publish: Any = rule.on_success
-    elif isinstance(outcome, PendingError) and isinstance(rule, ActionRule):
-        publish = rule.on_pending
-    elif not isinstance(outcome, RejectedError):
-        raise outcome
-    elif not isinstance(rule, ActionRule):
-        raise CompensationRejectedError(f"{tx.id}: compensating {rule.action.name} was rejected: {outcome.message}")
-    else:
-        # An expired command may be a duplicate of one that succeeded, and a rejection event would compensate its saga.
-        publish = None if isinstance(outcome, TransactionExpiredError) else rule.on_rejection
-        if publish is None:
-            extra = {"transaction_id": tx.id, "action": rule.action.name, "code": outcome.code}
-            log.warning("choreography: an action was rejected, and no event reports it", extra=extra)
-    if publish is not None:
-        tx.publish(publish.topic, publish.build(tx, event, outcome))
+@dataclass(frozen=True, slots=True)
+class Reaction:
+    """The subscriber that runs and compensates one step of a choreography. See `Service.join` for its functions."""
 
+    choreography: Choreography
+    step: ChoreographyStep
+    request: Callable[[Any], object] | None
+    completed: Callable[[Transaction, Any, Any], object] | None
+    pending: Callable[[Transaction, Any, PendingError], object] | None
+    expires_after: Callable[[Any], float | None] | None
 
-class RuleRunner:
-    """The subscriber that applies one service's choreography rules.
+    def publish_outcome(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
+        """Publish the event for a result or a rejection. Raise any other error, so that the trigger is retried."""
+        if isinstance(outcome, IdempotencyKeyReusedError):
+            raise FlowIdReusedError(tx.id, self.step)
+        if self._is_compensation(trigger):
+            self._publish_compensation(tx, trigger, outcome)
+        elif isinstance(outcome, TransactionExpiredError):
+            # It may repeat an action that succeeded, and a rejection would compensate the earlier steps.
+            log.warning("choreography: ignored an event of a purged flow", extra={"transaction_id": tx.id})
+        elif isinstance(outcome, RejectedError):
+            publish_failure(tx, self.choreography, self.step.rejected, outcome.code, outcome.message)
+        elif isinstance(outcome, PendingError):
+            if self.pending and self.step.pending:
+                publish(tx, self.choreography, self.step.pending, self.pending(tx, trigger, outcome))
+        elif isinstance(outcome, Exception):
+            raise outcome
+        else:
+            publish(tx, self.choreography, self.step.completed, self._build_completed(tx, trigger, outcome))
 
-    Raises:
-        ValueError: If a rule's action belongs to another service, two rules have the same trigger, or a trigger's
-            topic does not say which of its publishers may publish it.
-    """
+    def _publish_compensation(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
+        if isinstance(outcome, RejectedError):
+            action = self.step.action.name
+            raise CompensationRejectedError(f"{tx.id}: compensating {action} was rejected: {outcome.message}")
+        if isinstance(outcome, Exception):
+            raise outcome
+        publish_failure(tx, self.choreography, self.step.compensated, trigger.code, trigger.message)
 
-    def __init__(self, service: str, rules: Sequence[Rule], coordinator: str) -> None:
-        problems = find_duplicate_rules(rules) + [
-            f"{service} cannot run {rule.action}" for rule in rules if rule.action.participant != service
-        ]
-        if problems:
-            raise ValueError(f"invalid choreography rules: {'; '.join(problems)}")
-        for rule in rules:
-            rule.topic.require_types_by_publisher()
-        self._rules = {_trigger_name(rule.topic, rule.on): rule for rule in rules}
-        self._coordinator = coordinator
+    async def handle(self, batch: Sequence[ReceivedEvent]) -> None:
+        """React to events. None may repeat or compensate the step of another distributed transaction."""
+        unit = batch[0].tx.unit
+        if purged := await self._check_ids(unit, batch):
+            log.warning("choreography: ignored the events of purged flows", extra={"keys": sorted(purged)})
+        current = [received for received in batch if received.tx.id not in purged]
+        await self._execute(unit, current)
+        # A compensation waits for a concurrent or prepared step, which the first query could not see.
+        undoing = [received for received in current if self._is_compensation(received.event)]
+        if undoing and await self._check_ids(unit, undoing):
+            raise UnavailableError("the records of this flow are being purged; retry")
 
-    async def _execute(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
+    async def _execute(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> None:
         """Execute the commands that a batch triggers, and publish or defer their outcomes."""
-        triggers: dict[ActionCommand, tuple[Rule, ReceivedEvent]] = {}
+        triggers: dict[ActionCommand, ReceivedEvent] = {}
         for received in batch:
-            rule = self._find_rule(topic, received.event)
-            if not isinstance(rule, ActionRule):
+            if self._is_compensation(received.event):
                 received.delivery.span.set_attribute(names.COMPENSATION, True)
+            elif self._has_expired(received):
+                continue
             try:
-                if not _has_expired(rule, received):
-                    triggers[self._build_command(rule, received)] = rule, received
+                triggers[self._build_command(received)] = received
             except (InvalidRequestError, RejectedError) as error:
-                _report_outcome(rule, received, await self._store_rejection(rule, received, error))
+                self._report(received, await self._store_rejection(received, error))
         outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
         deferred = {}
-        for (command, (rule, received)), outcome in zip(triggers.items(), outcomes, strict=True):
+        for (command, received), outcome in zip(triggers.items(), outcomes, strict=True):
             if isinstance(outcome, Pending):
-                cause = _trigger_name(topic, rule.on)
+                cause = self._name_trigger(type(received.event))
                 deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
             elif isinstance(outcome, InvalidRequestError):
-                _report_outcome(rule, received, await self._store_rejection(rule, received, outcome, command))
+                self._report(received, await self._store_rejection(received, outcome, command))
             else:
-                _report_outcome(rule, received, outcome)
+                self._report(received, outcome)
         await store_deferred(unit.connection, deferred)
 
-    def create_subscriptions(self, has_group_commit: Callable[[str], bool]) -> list[Subscription]:
-        """Return one subscription per topic. Its events share transactions if all its actions have group commit."""
-
-        def list_handlers(topic: Topic) -> list[tuple[str, bool]]:
-            actions = {rule.action.name for rule in self._rules.values() if rule.topic is topic}
-            return [(action, has_group_commit(action)) for action in sorted(actions)]
-
-        event_types: dict[Topic, list[type]] = {}
-        for rule in self._rules.values():
-            event_types.setdefault(rule.topic, []).append(rule.on)
-        return [
-            Subscription(
-                topic, types, partial(self._handle, topic), partial(self._accepts, topic), partial(list_handlers, topic)
+    def __post_init__(self) -> None:
+        step, trigger = self.step, self.choreography.action_trigger(self.step)
+        name, request, result = step.action.name, step.action.request_codec.type, step.action.result_codec.type
+        if self.request is None and trigger is not request:
+            raise ValueError(
+                f"{name} reacts to {trigger.__name__}, but its request is {request.__name__}: make the previous"
+                " action's result its request type, or pass a function that converts the event as `request`"
             )
-            for topic, types in event_types.items()
-        ]
+        is_empty = result is NoneType and is_model(step.completed) and not annotations_of(step.completed)
+        if self.completed is None and step.completed is not result and not is_empty:
+            raise ValueError(f"{name} returns no {step.completed.__name__}: pass `completed`, which builds that event")
+        if (self.pending is None) != (step.pending is None):
+            raise ValueError(f"pass `pending` for {name} both to `ChoreographyStep` and to `join`, or to neither")
 
-    def start(self, context: FrameworkContext, action_names: Collection[str]) -> None:
-        """Listen for the outcomes of external actions. Raises `StartupError` if a rule's action is not implemented."""
-        for rule in self._rules.values():
-            if rule.action.name not in action_names:
-                raise StartupError(f"a choreography rule needs {rule.action}; implement it with `service.action`")
-        context.get(outcome_listeners).append(self._publish_deferred)
+    @property
+    def triggers(self) -> list[type]:
+        """The types of the events to which the step reacts."""
+        return [self.choreography.action_trigger(self.step), *self.choreography.compensation_triggers(self.step)]
 
-    def _find_rule(self, topic: Topic, event: object) -> Rule:
-        return self._rules[_trigger_name(topic, type(event))]
+    def start(self, context: FrameworkContext, actions: Mapping[str, RegisteredAction[Any, Any]]) -> None:
+        """Listen for the outcomes of an external action. Raises `StartupError` if a handler is missing."""
+        name, needs = self.step.action.name, f"the choreography {self.choreography.name} needs"
+        if name not in actions:
+            raise StartupError(f"{needs} {self.step.action}; implement it with `service.action`")
+        if decorator := actions[name].missing_compensation:
+            raise StartupError(f"{needs} a compensation for {name}, because a flow may time out: add {decorator}")
+        context.get(_DeferredOutcomes).triggers |= {self._name_trigger(event): (self, event) for event in self.triggers}
 
-    def _accepts(self, topic: Topic, event: object) -> bool:
-        when = self._find_rule(topic, event).when
-        return when is None or when(event)
+    def _is_compensation(self, trigger: object) -> bool:
+        return type(trigger) is not self.choreography.action_trigger(self.step)
 
-    async def _handle(self, topic: Topic, batch: Sequence[ReceivedEvent]) -> None:
-        """Apply the rules to the events of choreographies. No event may repeat or compensate the step of a saga."""
-        unit = batch[0].tx.unit
-        if foreign := await self._find_foreign(unit, topic, batch):
-            log.warning("choreography: ignored events for steps that no rule has run", extra={"keys": sorted(foreign)})
-        own = [received for received in batch if received.tx.id not in foreign]
-        await self._execute(unit, topic, own)
-        # A compensation waits for a concurrent or prepared step, which the first query could not see.
-        undoing = [received for received in own if not isinstance(self._find_rule(topic, received.event), ActionRule)]
-        if undoing and await self._find_foreign(unit, topic, undoing):
-            raise UnavailableError("a coordinator has just run the step that this event would compensate")
+    def _name_trigger(self, event_type: type) -> str:
+        topic = self.choreography.topic
+        return f"{topic.name}:{topic.codec(event_type).name}"
 
-    async def _find_foreign(self, unit: UnitOfWork, topic: Topic, batch: Sequence[ReceivedEvent]) -> set[str]:
-        """Return the keys of the events whose action a coordinator or the service's own API has run, or may have."""
-        steps = [self._find_rule(topic, received.event).action.name for received in batch]
-        values = {"ids": [received.tx.id for received in batch], "steps": steps}
-        return set((await unit.connection.execute(SELECT_FOREIGN_STEPS, values)).column())
+    def _has_expired(self, received: ReceivedEvent) -> bool:
+        seconds = self.expires_after(received.event) if self.expires_after else None
+        return seconds is not None and received.delivery.age_seconds >= seconds
+
+    async def _check_ids(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> set[str]:
+        """Return the ids whose records may have been purged. Raises `FlowIdReusedError` if another caller used one."""
+        ids = [received.tx.id for received in batch]
+        values = {"ids": ids, "step": self.step.action.name, "starter": self.choreography.starter}
+        rows = await unit.connection.execute(SELECT_UNUSABLE_IDS, values)
+        if reused := [row.id for row in rows if row.is_reused]:
+            raise FlowIdReusedError(reused[0], self.step)
+        return {row.id for row in rows}
 
     async def _store_rejection(
-        self, rule: Rule, received: ReceivedEvent, error: DockyardError, command: ActionCommand | None = None
+        self, received: ReceivedEvent, error: DockyardError, command: ActionCommand | None = None
     ) -> Any:
-        """Store an error as the rejection of a rule's action, and return the outcome that the barrier then holds.
+        """Store an error as the rejection of the action, and return the outcome that the barrier then holds.
 
         Other services compensate when they see the rejection, so no duplicate of the event may have run the action, or
         run it later. If one has, the outcome is `IdempotencyKeyReusedError`, and the event becomes a dead letter.
         """
-        if not isinstance(rule, ActionRule):
+        if self._is_compensation(received.event):
             return RejectedError(error.message, code=error.code)
-        unit, key = received.tx.unit, BarrierKey(received.tx.id, rule.action.name, Operation.DO)
+        unit, action = received.tx.unit, self.step.action
+        key = BarrierKey(received.tx.id, action.name, Operation.DO)
         fingerprint = command.claim_request.fingerprint if command else Fingerprint()
         claim = BarrierClaimRequest(
-            key, fingerprint, action=rule.action.name, coordinator=self._coordinator, is_choreographed=True
+            key, fingerprint, action=action.name, coordinator=self.choreography.starter, is_choreographed=True
         )
         barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
         (verdict,) = await barrier.claim([claim])
         outcome = known_result(verdict) or to_stored(error)
         await record_outcomes(barrier, [(key, verdict, outcome)])
-        return from_outcome(outcome, rule.action.result_codec)
+        return from_outcome(outcome, action.result_codec)
 
-    def _build_command(self, rule: Rule, received: ReceivedEvent) -> ActionCommand:
+    def _build_command(self, received: ReceivedEvent) -> ActionCommand:
+        is_compensation = self._is_compensation(received.event)
         return ActionCommand(
-            rule.action,
+            self.step.action,
             received.tx.id,
-            Operation.DO if isinstance(rule, ActionRule) else Operation.UNDO,
-            _build_request(rule, received.event) if isinstance(rule, ActionRule) else None,
-            coordinator=self._coordinator,
+            Operation.UNDO if is_compensation else Operation.DO,
+            None if is_compensation else self._build_request(received.event),
+            coordinator=self.choreography.starter,
             is_choreographed=True,
+            may_fail=not is_compensation,
             trace_context=restore_context(received.tx.traceparent),
         )
 
-    async def _publish_deferred(self, unit: UnitOfWork, outcomes: RecordedOutcomes) -> None:
+    def _build_request(self, event: object) -> object:
+        """Build the action's request, and raise `InvalidRequestError` if a coordinator could not have sent it."""
+        try:
+            request = self.request(event) if self.request else event
+        except pydantic.ValidationError as error:
+            # Pydantic's own message quotes the input, which may be sensitive.
+            raise InvalidRequestError(f"the event does not yield a valid {error.title}") from None
+        if isinstance(request, Message):
+            validate_message(request)
+        return request
+
+    def _build_completed(self, tx: Transaction, trigger: object, result: object) -> object:
+        if self.completed:
+            return self.completed(tx, trigger, result)
+        return self.step.completed() if result is None else result
+
+    def _report(self, received: ReceivedEvent, outcome: Any) -> None:
+        """Publish a command's outcome, and record a rejection on the consumer's span once it has committed."""
+        self.publish_outcome(received.tx, received.event, outcome)
+        if isinstance(outcome, RejectedError):
+            received.tx.after_commit(partial(record_error, received.delivery.span, outcome))
+
+
+def publish(tx: Transaction, choreography: Choreography, event_type: type, event: object) -> None:
+    """Publish an event of the flow `tx.id`. Raises `TypeError` if it has another type, and so another meaning."""
+    if type(event) is not event_type:
+        raise TypeError(f"the choreography {choreography.name} needs {event_type.__name__}, not {type(event).__name__}")
+    tx.unit.context.get(Publisher).add(tx.unit, choreography.topic, event, tx.id, tx.traceparent, lazy=False)
+
+
+def publish_failure(tx: Transaction, choreography: Choreography, event_type: type, code: str, message: str) -> None:
+    """Publish a rejection, a compensation or an abort of the flow `tx.id`."""
+    publish(tx, choreography, event_type, choreography.build_failure(tx, event_type, code, message))
+
+
+class _DeferredOutcomes:
+    """The listener that publishes the outcomes of a service's external actions, in the transaction that stores them."""
+
+    def __init__(self, context: FrameworkContext) -> None:
+        self.triggers: dict[str, tuple[Reaction, type]] = {}
+        context.get(outcome_listeners).append(self._publish)
+
+    async def _publish(self, unit: UnitOfWork, outcomes: RecordedOutcomes) -> None:
         finished = [key for key, outcome in outcomes if not isinstance(outcome, PendingError)]
         deferred = await take_deferred(unit.connection, finished)
         for key, outcome in outcomes:
             is_pending = isinstance(outcome, PendingError)
             if event := await read_deferred(unit.connection, key) if is_pending else deferred.get(key):
-                cause, data, traceparent = event
-                rule = self._rules[cause]
-                tx = Transaction(unit, key.transaction_id, key.step, traceparent=traceparent)
-                _publish_outcome(rule, tx, rule.topic.codec(rule.on).receive(data), outcome)
+                reaction, event_type = self.triggers[event.cause]
+                tx = Transaction(unit, key.transaction_id, key.step, traceparent=event.traceparent)
+                reaction.publish_outcome(tx, reaction.choreography.topic.codec(event_type).receive(event.data), outcome)
 
 
 class CompensationRejectedError(Exception):
     """An error that turns an event into a dead letter, because the action that it should compensate stays in effect."""
 
 
-# The records of an unfinished choreography are kept, so it never needs to compensate a step without one.
-SELECT_FOREIGN_STEPS = text(
+class FlowIdReusedError(Exception):
+    """An error that turns an event into a dead letter, because it is neither clearly new nor clearly a repeat."""
+
+    def __init__(self, flow_id: str, step: ChoreographyStep) -> None:
+        super().__init__(
+            f"{step.action.name} has already run for {flow_id}, with another request or for another caller: skip this"
+            " event, and start each flow with its own `tx.new_id(prefix)`"
+        )
+
+
+# The records of an unfinished flow are kept, so it never needs to compensate a step without one.
+SELECT_UNUSABLE_IDS = text(
     f"""
-    SELECT id FROM unnest(:ids, :steps) AS wanted (id, name)
-      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, name, 'do', 'do')
-     WHERE coalesce(NOT is_choreographed, {may_be_purged_sql("id")})
+    SELECT id, transaction_id IS NOT NULL AS is_reused FROM unnest(:ids) AS id
+      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, :step, 'do', 'do')
+     WHERE coalesce(NOT is_choreographed OR coordinator <> :starter, {may_be_purged_sql("id")})
     """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("ids", "steps"))
-
-
-def _trigger_name(topic: Topic, event_type: type) -> str:
-    return f"{topic.name}:{topic.codec(event_type).name}"
-
-
-def _build_request(rule: ActionRule[Any, Any, Any], event: object) -> object:
-    """Build the action's request, and raise `InvalidRequestError` if a coordinator could not have sent it either."""
-    try:
-        request = rule.request(event)
-    except pydantic.ValidationError as error:
-        # Pydantic's own message quotes the input, which may be sensitive.
-        raise InvalidRequestError(f"the event does not yield a valid {error.title}") from None
-    if isinstance(request, Message):
-        validate_message(request)
-    return request
-
-
-def _has_expired(rule: Rule, received: ReceivedEvent) -> bool:
-    seconds = rule.expires_after(received.event) if isinstance(rule, ActionRule) and rule.expires_after else None
-    return seconds is not None and received.delivery.age_seconds >= seconds
-
-
-def _report_outcome(rule: Rule, received: ReceivedEvent, outcome: Any) -> None:
-    """Publish a command's outcome, and record a rejection on the consumer's span once it has committed."""
-    _publish_outcome(rule, received.tx, received.event, outcome)
-    if isinstance(outcome, RejectedError):
-        received.tx.after_commit(partial(record_error, received.delivery.span, outcome))
+).bindparams(*text_arrays("ids"))

@@ -22,6 +22,7 @@ START = text(
     SELECT id, :kind, traceparent, started_at, statement_timestamp(),
            statement_timestamp() + make_interval(secs => :seconds)
       FROM unnest(:ids, :traceparents, :times) AS new (id, traceparent, started_at)
+     WHERE NOT EXISTS (SELECT FROM dockyard.sagas WHERE saga_id = id)
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, traceparent, deadline_at
     """
@@ -39,7 +40,7 @@ LOCK = text(
 RECORD = text(
     """
     WITH locked AS (
-        SELECT transaction_id, traceparent, event, detail, status AS old_status,
+        SELECT transaction_id, traceparent, event, detail, failure_code, status AS old_status,
                CASE WHEN status = 'ended' OR (status = 'waiting' AND event <> ALL(wait_ended_by)) THEN status
                     WHEN failure_code <> '' THEN 'aborted' ELSE 'running' END AS status
           FROM dockyard.tracked_choreographies
@@ -56,19 +57,20 @@ RECORD = text(
           FROM locked WHERE tracked.transaction_id = locked.transaction_id AND locked.status IN ('running', 'aborted')
         RETURNING tracked.transaction_id, deadline_at
     )
-    SELECT transaction_id, traceparent, status, old_status, deadline_at
+    SELECT transaction_id, traceparent, status, old_status, failure_code, deadline_at
       FROM locked LEFT JOIN progressed USING (transaction_id)
     """
 ).bindparams(_SECONDS, _UNDO_SECONDS, *text_arrays("ids", "events", "details"))
 
-# The event that ends a wait may have arrived before the one that begins it.
+COUNT_EVENTS = text(
+    "SELECT count(*) FROM dockyard.choreography_events WHERE transaction_id = :id AND event = ANY(:events)"
+).bindparams(*text_arrays("events"))
 WAIT = text(
     """
     UPDATE dockyard.tracked_choreographies
        SET status = 'waiting', waits_for = :waits_for, wait_ended_by = :ended_by, deadline_at = :deadline_at,
            last_progress_at = statement_timestamp()
-     WHERE transaction_id = :id AND kind = :kind AND status IN ('running', 'waiting')
-       AND NOT EXISTS (SELECT FROM dockyard.choreography_events WHERE transaction_id = :id AND event = ANY(:ended_by))
+     WHERE transaction_id = :id
     RETURNING transaction_id, traceparent, deadline_at
     """
 ).bindparams(*text_arrays("ended_by"))

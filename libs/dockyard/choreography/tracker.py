@@ -1,40 +1,45 @@
 """The tracking of a choreography by the service that starts it: progress, deadlines, waits and parking. See ADR 3.
 
-Each unfinished choreography has one timer. Progress only moves the deadline in the choreography's row. The timer locks
-that row when it fires, and schedules itself again if the deadline has moved.
+Each unfinished flow has one timer. Progress only moves the deadline in the flow's row. The timer locks that row
+when it fires, and schedules itself again if the deadline has moved.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
-from weakref import WeakSet
 
 from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, select, table
 
 from dockyard.choreography import tracked_rows as sql
+from dockyard.choreography.declarations import Choreography, ChoreographyStep
+from dockyard.choreography.reactions import publish, publish_failure
 from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, WAITING
+from dockyard.choreography.unread_answers import UnreadAnswers
+from dockyard.clock import is_sortable_id, min_id_at
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
-from dockyard.errors import ConflictError, NotFoundError, RejectedError, StartupError
+from dockyard.db.purge import SECONDS_PER_DAY
+from dockyard.errors import ConflictError, NotFoundError, RejectedError, check_timeout
+from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
-from dockyard.messaging.subscriptions import ReceivedEvent, SubscriptionHandler
-from dockyard.messaging.topics import Topic
-from dockyard.participant.action import Action
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.payloads import Codec, codec_for, to_safe_text
 from dockyard.saga.log_entries import WAIT_TIMED_OUT
 from dockyard.saga.run import Failure, to_abort_failure
 from dockyard.saga.undo import success_events
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import restore_context, use_context
 from dockyard.timers.firing import declare_timers
-from dockyard.timers.scheduler import Scheduler
 from dockyard.transaction import Transaction, must_be_awaited
-from dockyard.validation import KEYWORD, TRANSACTION_ID
+from dockyard.validation import KEYWORD
 
-Hook = Callable[[Transaction, Failure], Awaitable[None]]
+Hook = Callable[[Transaction, Any], Awaitable[object]]
 HookT = TypeVar("HookT", bound=Hook)
 
 # An aborted choreography gets this many times the usual timeout to be compensated. No client waits for that, and an
@@ -42,6 +47,7 @@ HookT = TypeVar("HookT", bound=Hook)
 COMPENSATION_TIMEOUT_FACTOR = 10
 # Lets the participant's last poll, at the end of a wait, win against the abort.
 WAIT_GRACE = timedelta(seconds=5)
+NEW_ID_REMEDY = "start each flow with its own `tx.new_id(prefix)`, and put the id of what it changes into the event"
 TRACKED = table(
     "tracked_choreographies", column("transaction_id", Text), column("parked_reason", Text), schema="dockyard"
 ).alias("dockyard_tracked")
@@ -49,27 +55,10 @@ TRACKED = table(
 log = get_logger(__name__)
 
 
-class TrackedStep(NamedTuple):
-    """A participant's action, and the type of the event that reports each of its outcomes, or that it is pending."""
-
-    action: Action[Any, Any]
-    completed: type[Any]
-    rejected: type[Any]
-    compensated: type[Any] | None = None
-    pending: type[Any] | None = None
-
-
 class _Start(NamedTuple):
     transaction_id: str
     traceparent: str
     at: datetime
-
-
-class _Wait(NamedTuple):
-    id: str
-    waits_for: str
-    deadline_at: datetime
-    ended_by: list[str]
 
 
 class _End(NamedTuple):
@@ -86,170 +75,192 @@ class _DeadlineCommand:
 
 
 class ChoreographyTracker:
-    """The record of one kind of choreography. Pass it to `Service.coordinator`, with or without sagas.
+    """The starting service's record of a choreography's flows. Get one from `Service.track`.
 
-    Also pass it as `tracker` to the subscriber of the participants' events. Before that handler runs, each event is
-    logged, restarts its choreography's deadline, and locks the choreography, so that no abort can commit meanwhile.
-    The handler gets only the events of this tracker's choreographies, and a step's events only from its participant.
+    It only listens to the participants' events, each of which restarts its flow's deadline. A flow that makes no
+    progress in time is aborted. If its compensation then stalls for ten times as long, it is parked until an operator
+    acts or a late event arrives. Flows appear in the admin API, the audit and the metrics.
 
-    A choreography that makes no progress in time is aborted. If its compensation then stalls for ten times as long, it
-    is parked until an operator acts or a late event arrives. It appears in the admin API, the audit and the metrics.
-
-    Args:
-        kind: The name that operators see. Keep it for as long as choreographies of this kind are unfinished.
-        start_event: The type of the event with which the service starts the choreography.
-        abort_event: The type of the event that `on_abort` publishes.
-        steps: The participants' steps, in order, for the timeline and for checking an operator's evidence. Each
-            participant must be a peer of the service.
-        is_chain: True if each step runs on the previous one's `completed` event, and is compensated on the next one's
-            `rejected` or `compensated` event. For the first and the last step, these are the start and the abort event.
-            The timeline then names the event to which each participant reacted. Defaults to False.
-        timeout_seconds: How long the next event may take, or a function that returns it. Defaults to 30.
-        timeout_code: The failure code of a choreography that has missed that timeout.
-        describe: Returns the detail that the timeline shows for an event. By default there is none. If it raises,
-            the timeline shows the error's type instead.
+    All hooks are optional. Each takes effect at most once for a flow, whose id is `tx.id`, while that flow is locked.
     """
 
     def __init__(
         self,
+        choreography: Choreography,
         kind: str,
-        *,
-        start_event: type,
-        abort_event: type,
-        steps: Sequence[TrackedStep],
-        is_chain: bool = False,
-        timeout_seconds: float | Callable[[], float] = 30.0,
-        timeout_code: str = "choreography-timed-out",
-        describe: Callable[[Any], str] = lambda _: "",
+        timeout_seconds: float | Callable[[], float],
+        timeout_code: str,
+        describe: Callable[[Any], str],
     ) -> None:
+        if not callable(timeout_seconds):
+            check_timeout(timeout_seconds)
+        self.choreography = choreography
         self.kind = KEYWORD.check("kind", kind)
-        self.start_event = start_event
-        self.steps = tuple(steps)
-        self.is_chain = is_chain
-        self.abort_event = abort_event
         self._timeout_seconds = timeout_seconds
         self._timeout_code = timeout_code
         self._describe = describe
         self._deadline = _DeadlineCommand(f"{kind}:deadline", self._enforce_deadline, codec_for(None))
-        self._on_abort: Hook | None = None
-        self._on_close: Hook | None = None
-        self._has_subscriber = False
-        self._may_complete: WeakSet[Transaction] = WeakSet()
+        self._hooks: dict[str, Hook] = {}
+        # By the type of a `pending` event: its step, and what that waits for.
+        self._waits: dict[type, tuple[ChoreographyStep, str]] = {}
 
-    def on_abort(self, hook: HookT) -> HookT:
-        """Declare `async def hook(tx, failure)`, which publishes the event that makes all participants compensate.
-
-        It is required. `tx.id` is the transaction id. The hook runs again if an operator retries the compensation. If
-        it raises `RejectedError`, `ConflictError` or `NotFoundError` after a timeout, the choreography is parked.
-        """
-        check_handler(hook, "tx", "failure")
-        self._on_abort = hook
-        return hook
-
-    def on_close(self, hook: HookT) -> HookT:
-        """Declare `async def hook(tx, failure)`, which updates the service's records when an operator closes one."""
-        check_handler(hook, "tx", "failure")
-        self._on_close = hook
-        return hook
-
-    def start(self, tx: Transaction, transaction_id: str) -> None:
-        """Start tracking a choreography when `tx` commits. The id must be the key of all its events."""
-        self._require_declared(tx)
-        now = tx.unit.context.clock.now()
-        tx.unit.defer(self._write, _Start(TRANSACTION_ID.check("id", transaction_id), tx.traceparent, now))
-
-    def may_complete(self, tx: Transaction) -> bool:
-        """Return whether the choreography was neither aborted nor ended when the subscriber got `tx` and its event."""
-        return tx in self._may_complete
-
-    def follow(self, topic: Topic, event_types: Collection[type], handler: SubscriptionHandler) -> SubscriptionHandler:
-        """Wrap a subscriber. Raises `ValueError` if a service other than its participant may publish a step's event."""
-        topic.require_types_by_publisher()
-        for event_type in event_types:
-            participants = {step.action.participant for step in self.steps if event_type in step[1:]}
-            if participants and (others := set(topic.publishers_of(event_type)) - participants):
-                raise ValueError(
-                    f"{event_type.__name__} reports a step of {', '.join(sorted(participants))}, but topic"
-                    f" {topic.name!r} accepts it from {', '.join(sorted(others))}; correct its `publishers`"
-                )
-        self._has_subscriber = True
-
-        async def record_and_handle(batch: Sequence[ReceivedEvent]) -> None:
-            if own := await self._record(batch):
-                await handler(own)
-
-        return record_and_handle
-
-    def wait(
-        self, tx: Transaction, transaction_id: str, waits_for: str, *, until: datetime, ended_by: Collection[type]
-    ) -> None:
-        """Let a running choreography wait, without counting as lag or as unfinished work, when `tx` commits.
+    def start(self, tx: Transaction, flow_id: str, event: object) -> None:
+        """Publish the first event of a new flow, and start its deadline, if and when `tx` commits.
 
         Args:
-            tx: The transaction, usually that of the event which reports the wait.
-            transaction_id: The choreography's id.
-            waits_for: What it waits for, for operators, such as "the hotel's confirmation".
-            until: The end of the wait. Five seconds later, the choreography is aborted with `wait-timed-out`.
-            ended_by: The event types that end the wait. Others are only logged, because they may be older than it.
-                If one has been recorded already, the wait does not begin, so a second wait needs other types.
-        """
-        if until.utcoffset() is None:
-            raise ValueError(f"`until` needs a time zone, but is {until}")
-        names = [event.__name__ for event in ended_by]
-        tx.unit.defer(self._write, _Wait(transaction_id, to_safe_text(waits_for), until + WAIT_GRACE, names))
-
-    def end(self, tx: Transaction, transaction_id: str, failure_code: str = "") -> None:
-        """End a choreography when `tx` commits: as compensated if there is a code, or else as completed."""
-        tx.unit.defer(self._write, _End(transaction_id, to_safe_text(failure_code)))
-
-    async def lock(self, tx: Transaction, transaction_id: str) -> None:
-        """Lock a choreography, if it exists. Call this before changing what `on_abort` changes."""
-        await sql.lock(tx.connection, self.kind, transaction_id)
-
-    @must_be_awaited
-    async def abort(self, tx: Transaction, transaction_id: str, code: str, message: str) -> bool:
-        """Run `on_abort` and start the compensation's deadline. Return False if the choreography has ended.
+            tx: The transaction that stores the flow together with the caller's other writes.
+            flow_id: A new id from `tx.new_id`, which all handlers of the flow get as `tx.id`. The commit fails with
+                `ConflictError` if another flow or a saga has it, even one that has ended.
+            event: The choreography's `started` event, which by default is the request of its first action.
 
         Raises:
-            NotFoundError: If no earlier transaction has started such a choreography.
+            ValueError: If the id has another form, or is so old that an earlier flow with it may have been purged.
         """
-        failure = to_abort_failure(code, message)
-        if (row := await sql.lock(tx.connection, self.kind, transaction_id)) is None:
-            raise NotFoundError(f"choreography {transaction_id} not found")
+        clock, days = tx.unit.context.clock, tx.unit.context.settings.transaction_history_retention_days
+        oldest_kept_ms = max(0, clock.unix_ms() - round(days * SECONDS_PER_DAY * 1000))
+        if not is_sortable_id(flow_id) or flow_id < min_id_at(flow_id.rpartition("_")[0], oldest_kept_ms):
+            raise ValueError(f"{flow_id!r} is not a new id: {NEW_ID_REMEDY}")
+        publish(_for_flow(tx, flow_id), self.choreography, self.choreography.started, event)
+        tx.unit.defer(self._write_starts, _Start(flow_id, tx.traceparent, clock.now()))
+
+    def on_success(self, hook: HookT) -> HookT:
+        """Declare `async def hook(tx, event)`, which gets the last step's `completed` event as the flow completes.
+
+        It does not run after an abort. If it raises `RejectedError`, the flow is aborted instead.
+        """
+        return self._add_hook("on_success", hook, "event")
+
+    def on_failure(self, hook: HookT) -> HookT:
+        """Declare `async def hook(tx, failure)`, which runs when all steps are compensated, or a flow is closed.
+
+        `failure` is a `dockyard.saga.Failure`, with the code of the abort if there was one, or else of the rejection.
+        """
+        return self._add_hook("on_failure", hook, "failure")
+
+    def on_abort(self, hook: HookT) -> HookT:
+        """Declare `async def hook(tx, failure)`, which commits with an abort, before the steps are compensated.
+
+        If it raises `RejectedError`, `ConflictError` or `NotFoundError` after a timeout, the flow is parked.
+        """
+        return self._add_hook("on_abort", hook, "failure")
+
+    def on_pending(self, event_type: type, waits_for: str) -> Callable[[HookT], HookT]:
+        """Declare `async def hook(tx, event) -> datetime`, which returns until when a pending step may take.
+
+        Until then the flow is neither lag nor unfinished work. Five seconds later it is aborted with `wait-timed-out`.
+
+        Args:
+            event_type: The `pending` event of a `ChoreographyStep`.
+            waits_for: What the step waits for, for operators, such as "the hotel's confirmation".
+        """
+        steps = {step.pending: step for step in self.choreography.steps}
+        if event_type not in steps:
+            raise ValueError(f"{event_type.__name__} is not the `pending` event of a step of {self.choreography.name}")
+        self._waits[event_type] = steps[event_type], waits_for
+        return lambda hook: self._add_hook(event_type.__name__, hook, "event")
+
+    def prefetch(self, hook: HookT) -> HookT:
+        """Declare `async def hook(tx, flow_ids)`, which loads and returns the rows for a group of flows that end."""
+        return self._add_hook("prefetch", hook, "flow_ids")
+
+    async def lock(self, tx: Transaction, flow_id: str) -> None:
+        """Lock a flow, if it exists. A handler that may `abort` calls this before it changes what the hooks change."""
+        await sql.lock(tx.connection, self.kind, flow_id)
+
+    @must_be_awaited
+    async def abort(self, tx: Transaction, flow_id: str, code: str, message: str) -> bool:
+        """Publish the event that compensates all steps, if and when `tx` commits. Return False if the flow has ended.
+
+        Raises:
+            NotFoundError: If no earlier transaction has started such a flow.
+        """
+        failure, tx = to_abort_failure(code, message), _for_flow(tx, flow_id)
+        if (row := await sql.lock(tx.connection, self.kind, flow_id)) is None:
+            raise NotFoundError(f"choreography {flow_id} not found")
         if row.status == ENDED:
             return False
-        await _invoke_hook(self._on_abort, tx, transaction_id, failure)
-        values = {"id": transaction_id, "code": failure.code, "event": self.abort_event.__name__}
+        aborted = self.choreography.aborted
+        values = {"id": flow_id, "code": failure.code, "event": aborted.__name__}
+        if not row.failure_code:
+            await self._run_hook("on_abort", tx, failure)
+        publish_failure(tx, self.choreography, aborted, row.failure_code or failure.code, failure.message)
         self._set_timers(tx.unit, await tx.connection.execute(sql.ABORT, {**values, **self._values(tx.unit)}))
         return True
 
     def parked_reason(self, transaction_id: SQLColumnExpression[str]) -> ScalarSelect[str]:
-        """Return a SQL expression for the reason why a choreography is parked, or NULL if it is not."""
+        """Return a SQL expression for the reason why a flow is parked, or NULL if it is not."""
         reason = TRACKED.c.parked_reason
         return select(reason).where(TRACKED.c.transaction_id == transaction_id, reason != "").scalar_subquery()
 
-    async def close(self, tx: Transaction, transaction_id: str, failure: Failure) -> None:
-        """Run `on_close` and end a choreography, without waiting for its compensation. The admin API calls this."""
-        await _invoke_hook(self._on_close, tx, transaction_id, failure)
-        self.end(tx, transaction_id, failure.code)
+    async def close(self, tx: Transaction, failure: Failure) -> None:
+        """End the flow `tx.id` without waiting for its compensation. The admin API calls this."""
+        await self._run_hook("on_failure", tx, failure)
+        tx.unit.defer(self._write_ends, _End(tx.id, failure.code))
 
-    def open(self, context: FrameworkContext) -> None:
+    def open(self, context: FrameworkContext, broker: RedisStreamsBroker | None) -> None:
         """Start the deadlines, the metrics and the purge. The service calls this at startup."""
-        if self._on_abort is None:
-            raise StartupError(f"the choreography {self.kind} cannot be aborted: declare its `on_abort` hook")
-        if not self._has_subscriber:
-            raise StartupError(f"the choreography {self.kind} gets no events: pass it as `tracker` to `subscribe`")
-        event_types = [event_type for step in self.steps for event_type in step[1:]]
-        for step in self.steps:
-            context.peer_address(step.action.participant)
-            if event_types.count(step.completed) == 1:  # A type that reports several outcomes proves none of them.
-                key = self.kind, step.action.participant, step.action.name
-                context.get(success_events)[key] = step.completed.__name__
-        declare_timers(context, self._deadline)
+        for step in self.choreography.steps:
+            if step.action.participant != context.name:
+                context.peer_address(step.action.participant)
+            context.get(success_events)[self.kind, step.action.participant, step.action.name] = step.completed.__name__
+        must_wait = UnreadAnswers(context, broker, self.choreography.topic).may_include if broker else None
+        declare_timers(context, self._deadline, must_wait)
         context.get(sql.start_maintenance)
 
-    async def _record(self, batch: Sequence[ReceivedEvent]) -> list[ReceivedEvent]:
-        """Log the events of this tracker's choreographies, and return them."""
+    async def handle(self, batch: Sequence[ReceivedEvent]) -> None:
+        """Log the participants' events, and end the flows whose last event has arrived."""
+        first, last = self.choreography.steps[0], self.choreography.steps[-1]
+        endings: list[tuple[ReceivedEvent, Failure | None]] = []
+        for received, row in await self._record(batch):
+            event, event_type = received.event, type(received.event)
+            if event_type in {first.rejected, first.compensated}:
+                if row.status != ENDED:
+                    endings.append((received, to_abort_failure(row.failure_code or event.code, event.message)))
+                elif not row.failure_code:
+                    raise ConflictError(f"{received.tx.id} has completed, but its first step is not in effect")
+            elif row.status in {ABORTED, ENDED}:
+                continue  # The participant of a late success compensates it.
+            elif event_type is last.completed:
+                endings.append((received, None))
+            elif event_type in self._waits:
+                await self._wait(received.tx, event)
+        if endings:
+            await self._end(batch[0].tx.unit, endings)
+
+    async def _end(self, unit: UnitOfWork, endings: Sequence[tuple[ReceivedEvent, Failure | None]]) -> None:
+        """Run `on_success` or `on_failure` for flows, and end them."""
+
+        async def prefetch(part: slice) -> object:
+            return await self._hooks["prefetch"](Transaction(unit), [received.tx.id for received, _ in endings[part]])
+
+        invocations = [
+            self._build_invocation("on_failure" if failure else "on_success", received.tx, failure or received.event)
+            for received, failure in endings
+        ]
+        outcomes = await invoke_handlers(unit, invocations, prefetch if "prefetch" in self._hooks else None)
+        for (received, failure), outcome in zip(endings, outcomes, strict=True):
+            if isinstance(outcome, RejectedError) and failure is None:
+                await self.abort(received.tx, received.tx.id, outcome.code, outcome.message)
+            elif isinstance(outcome, Exception):
+                raise outcome
+            else:
+                unit.defer(self._write_ends, _End(received.tx.id, failure.code if failure else ""))
+
+    async def _wait(self, tx: Transaction, event: object) -> None:
+        """Begin the wait for a pending step, unless the event is a repeat or follows the step's outcome."""
+        step, waits_for = self._waits[type(event)]
+        ended_by = [step.completed.__name__, step.rejected.__name__]
+        if await tx.connection.scalar(sql.COUNT_EVENTS, {"id": tx.id, "events": [type(event).__name__, *ended_by]}) > 1:
+            return
+        until = await self._run_hook(type(event).__name__, tx, event)
+        if not isinstance(until, datetime) or until.utcoffset() is None:
+            raise TypeError(f"an `on_pending` hook must return a datetime with a time zone, not {until!r}")
+        deadline_at = until + WAIT_GRACE - tx.unit.context.time_offset
+        values = {"id": tx.id, "waits_for": waits_for, "ended_by": ended_by, "deadline_at": deadline_at}
+        self._set_timers(tx.unit, await tx.connection.execute(sql.WAIT, values))
+
+    async def _record(self, batch: Sequence[ReceivedEvent]) -> list[tuple[ReceivedEvent, Row]]:
+        """Log the events of known flows, and return each with the locked row of its flow."""
         unit = batch[0].tx.unit
         values = {
             "ids": [received.tx.id for received in batch],
@@ -258,12 +269,10 @@ class ChoreographyTracker:
         }
         rows = await unit.connection.execute(sql.RECORD, {**values, **self._values(unit)})
         self._set_timers(unit, (row for row in rows if row.status != row.old_status))
-        statuses = {row.transaction_id: row.status for row in rows}
-        if unknown := [received.tx.id for received in batch if received.tx.id not in statuses]:
-            log.info("tracker ignored the events of other transactions", extra={"kind": self.kind, "keys": unknown})
-        own = [received for received in batch if received.tx.id in statuses]
-        self._may_complete.update(received.tx for received in own if statuses[received.tx.id] not in {ABORTED, ENDED})
-        return own
+        flows = {row.transaction_id: row for row in rows}
+        if unknown := [received.tx.id for received in batch if received.tx.id not in flows]:
+            log.warning("tracker ignored the events of unknown flows", extra={"kind": self.kind, "keys": unknown})
+        return [(received, flows[received.tx.id]) for received in batch if received.tx.id in flows]
 
     def _describe_event(self, event: object) -> str:
         try:
@@ -271,28 +280,38 @@ class ChoreographyTracker:
         except Exception as error:  # noqa: BLE001  (a bug in a label must not stop the choreography)
             return f"`describe` raised {type(error).__name__}"
 
-    def _require_declared(self, tx: Transaction) -> None:
-        if self._deadline.name not in tx.unit.context.get(Scheduler).commands:
-            raise ValueError(f"the choreography {self.kind} was not passed to `service.coordinator`")
+    def _add_hook(self, name: str, hook: HookT, parameter: str) -> HookT:
+        check_handler(hook, "tx", parameter)
+        if self._hooks.setdefault(name, hook) is not hook:
+            raise ValueError(f"the choreography {self.choreography.name} already has a hook for {name}")
+        return hook
 
-    async def _write(self, unit: UnitOfWork, changes: Sequence[_Start | _Wait | _End]) -> None:
-        """Write a unit's changes in the order in which they can happen to one choreography."""
-        execute, shared = unit.connection.execute, self._values(unit)
-        if starts := [change for change in changes if isinstance(change, _Start)]:
-            values = dict(zip(("ids", "traceparents", "times"), map(list, zip(*starts, strict=True)), strict=True))
-            self._set_timers(unit, await execute(sql.START, {**values, **shared}))
-        for wait in (change for change in changes if isinstance(change, _Wait)):
-            self._set_timers(unit, await execute(sql.WAIT, {**wait._asdict(), **shared}))
-        if ends := [change for change in changes if isinstance(change, _End)]:
-            ids = [end.transaction_id for end in ends]
-            await execute(sql.END, {"ids": ids, "codes": [end.code for end in ends], **shared})
-            for transaction_id in ids:
-                Transaction(unit).cancel_timer(self._deadline, transaction_id)
+    def _build_invocation(self, name: str, tx: Transaction, argument: object) -> Invocation[object]:
+        hook = self._hooks.get(name, _do_nothing)
+        with use_context(restore_context(tx.traceparent)):
+            return Invocation(name_of(hook), partial(hook, tx, argument))
+
+    async def _run_hook(self, name: str, tx: Transaction, argument: object) -> object:
+        return await run_handler(tx.unit.context.settings, tx.connection, self._build_invocation(name, tx, argument))
+
+    async def _write_starts(self, unit: UnitOfWork, starts: Sequence[_Start]) -> None:
+        ids, traceparents, times = map(list, zip(*starts, strict=True))
+        values = {"ids": ids, "traceparents": traceparents, "times": times}
+        rows = await unit.connection.execute(sql.START, {**values, **self._values(unit)})
+        if reused := Counter(ids) - Counter(row.transaction_id for row in rows):
+            raise ConflictError(f"the id {min(reused)} is already in use: {NEW_ID_REMEDY}")
+        self._set_timers(unit, rows)
+
+    async def _write_ends(self, unit: UnitOfWork, ends: Sequence[_End]) -> None:
+        ids = [end.transaction_id for end in ends]
+        await unit.connection.execute(sql.END, {"ids": ids, "codes": [end.code for end in ends], "kind": self.kind})
+        for flow_id in ids:
+            Transaction(unit).cancel_timer(self._deadline, flow_id)
 
     def _set_timers(self, unit: UnitOfWork, rows: Iterable[Row]) -> None:
         for row in rows:
             tx = Transaction(unit, traceparent=row.traceparent)
-            tx.schedule(self._deadline, None, at=row.deadline_at, key=row.transaction_id)
+            tx.schedule(self._deadline, None, at=row.deadline_at + unit.context.time_offset, key=row.transaction_id)
 
     def _values(self, unit: UnitOfWork) -> Mapping[str, object]:
         timeout = self._timeout_seconds
@@ -303,7 +322,7 @@ class ChoreographyTracker:
         row = await sql.lock(tx.connection, self.kind, tx.id)
         if row is None or row.status in {PARKED, ENDED}:
             return
-        stall = f"timed out waiting for the next event after {row.last_event or self.start_event.__name__}"
+        stall = f"timed out waiting for the next event after {row.last_event or self.choreography.started.__name__}"
         if not row.is_overdue:
             self._set_timers(tx.unit, [row])
         elif row.status == ABORTED:
@@ -329,7 +348,9 @@ async def _park(tx: Transaction, reason: str) -> None:
     tx.after_commit(lambda: log.error("choreography parked", extra={"transaction_id": tx.id, "reason": reason}))
 
 
-async def _invoke_hook(hook: Hook | None, tx: Transaction, transaction_id: str, failure: Failure) -> None:
-    if hook is not None:
-        invoke = partial(hook, Transaction(tx.unit, transaction_id, traceparent=tx.traceparent), failure)
-        await run_handler(tx.unit.context.settings, tx.connection, Invocation(name_of(hook), invoke))
+def _for_flow(tx: Transaction, flow_id: str) -> Transaction:
+    return Transaction(tx.unit, flow_id, traceparent=tx.traceparent)
+
+
+async def _do_nothing(_tx: Transaction, _argument: object) -> None:
+    pass

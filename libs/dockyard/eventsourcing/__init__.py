@@ -10,8 +10,8 @@ async def confirm_trip(tx: Transaction, request: Confirmation) -> None:
     trip.confirm(request.price)
 ```
 
-If another transaction has changed the aggregate since it was loaded, nothing is stored and the caller gets a retryable
-`UnavailableError` (optimistic concurrency control). To change the fields of an event class, see `event`.
+If another transaction has changed the aggregate since it was loaded, nothing is stored and the handler runs again
+(optimistic concurrency control). To change the fields of an event class, see `event`.
 
 **Reading one aggregate.** `trips = service.repository(Trip)` returns a `Repository`, which reads the current or a past
 state and the history, waits for changes, and follows new events. It always includes earlier writes.

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Annotated
 
-from fastapi import APIRouter, Depends, Path
+from fastapi import APIRouter, Depends, Path, Query
 from pydantic import Field
 
 from dockyard.auth.identity import current_caller
@@ -56,9 +56,16 @@ class ProjectionAdmin:
         self._projections: dict[str, Projection] = {}
 
     def add(self, projection: Projection) -> None:
-        """Register a projection. Raises `ValueError` if its name is taken."""
-        if self._projections.setdefault(projection.name, projection) is not projection:
+        """Register a projection. Raises `ValueError` if its name or one of its tables is taken."""
+        if projection.name in self._projections:
             raise ValueError(f"the service already has a projection named {projection.name}")
+        for other in self._projections.values():
+            if shared := {item.fullname for item in projection.tables} & {item.fullname for item in other.tables}:
+                raise ValueError(
+                    f"{projection.name} and {other.name} both write {min(shared)}, so a rebuild of one would lose the"
+                    " other's rows: use one projection, with several aggregate classes in `of`"
+                )
+        self._projections[projection.name] = projection
 
     def create_router(self) -> APIRouter:
         """Create the admin routes under `/v1/projections`."""
@@ -86,6 +93,7 @@ class ProjectionAdmin:
                 ),
             ],
             key: Annotated[str, Depends(idempotency_key)],
+            force: Annotated[bool, Query(description="Replace the read model even with an incomplete one.")] = False,
         ) -> RebuildProgressOut:
             """Start or continue the rebuild of a read model, and return its progress.
 
@@ -95,6 +103,7 @@ class ProjectionAdmin:
             if name not in self._projections:
                 raise NotFoundError(f"projection {name[:64]} not found; the service has {', '.join(self._projections)}")
             log.info("projection rebuild requested", extra={"projection": name, "operator": current_caller().subject})
-            return RebuildProgressOut.model_validate(await self._projections[name].rebuild(callers_key(key)))
+            progress = await self._projections[name].rebuild(callers_key(key), force=force)
+            return RebuildProgressOut.model_validate(progress)
 
         return routes

@@ -1,14 +1,20 @@
 """The base class of event-sourced aggregates. It does no I/O, so domain modules can use it."""
 
 import inspect
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from copy import deepcopy
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import Any, ClassVar, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from dockyard.eventsourcing.events import EncodedEvent, EventCodec
 from dockyard.eventsourcing.snapshots import SnapshotCodec
+from dockyard.eventsourcing.state_comparison import find_differences, read_state
+
+# The aggregates that the running handler has loaded, added or recorded events on, by their identity.
+_used_aggregates: ContextVar["dict[int, Aggregate] | None"] = ContextVar("used aggregates", default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +51,8 @@ class Aggregate:
     ```
 
     Create one with `Trip(trip_id)`, record its first event and pass it to `tx.add`. Change one that you got from
-    `await tx.load(Trip, trip_id)`. The recorded events are stored when the transaction commits.
+    `await tx.load(Trip, trip_id)`. The recorded events are stored when the transaction commits. A handler fails
+    with `RuntimeError` if it changes the state without `record`, or records events that no transaction would store.
 
     The class statement takes these arguments:
 
@@ -85,8 +92,17 @@ class Aggregate:
         self._is_read_only = False
         # True once `apply` has raised, which may have left the state half changed.
         self._is_damaged = False
+        # While a transaction has the aggregate: a copy that only the recorded events change.
+        self._copy: Aggregate | None = None
         for name in self._mutable_defaults:
             setattr(self, name, deepcopy(getattr(self, name)))
+
+    if not TYPE_CHECKING:  # With `__setattr__`, a type checker would accept any attribute.
+
+        def __setattr__(self, name: str, value: object) -> None:
+            if vars(self).get("_is_read_only") and not name.startswith("_"):
+                raise RuntimeError(f"{name} would not be stored: call `record` on an aggregate from `tx.load`")
+            super().__setattr__(name, value)
 
     def __repr__(self) -> str:
         fields = (f"{name}={value!r}" for name, value in vars(self).items() if not name.startswith("_"))
@@ -133,11 +149,14 @@ class Aggregate:
         encoded = self._definition.events.encode(event, self.id)
         try:
             advance(self, event)
+            if self._copy is not None:
+                advance_encoded(self._copy, encoded)
         except BaseException:
             self._is_damaged = True
             raise
         self._recorded.append(event)
         self._pending.append(encoded)
+        _note_use(self)
         if self._on_record is not None:
             self._on_record(event)
 
@@ -154,10 +173,77 @@ def definition_of(cls: type[Aggregate]) -> AggregateDefinition:
     return cls._definition
 
 
+def find_aggregates(base: type[Aggregate] = Aggregate) -> Iterator[type[Aggregate]]:
+    """Yield every aggregate class that this process has imported. A service need not declare the ones that it loads."""
+    for cls in base.__subclasses__():
+        if definition_of(cls).events.versions:
+            yield cls
+        yield from find_aggregates(cls)
+
+
 def advance(aggregate: Aggregate, event: object) -> None:
     """Apply an event without recording it."""
     aggregate.apply(event)
     aggregate.version += 1
+
+
+def advance_encoded(aggregate: Aggregate, event: EncodedEvent) -> None:
+    """Apply an event as a later load would read it."""
+    advance(
+        aggregate, aggregate._definition.events.decode(event.schema.name, event.schema.version, event.full.decode())
+    )
+
+
+@contextmanager
+def checking_aggregates() -> Iterator[None]:
+    """Raise `RuntimeError` after a block of application code if a load would not return an aggregate as it is left."""
+    used: dict[int, Aggregate] = {}
+    token = _used_aggregates.set(used)
+    try:
+        yield
+    except Exception:
+        for aggregate in used.values():  # The next handler of a group must not see the change.
+            aggregate._is_damaged |= bool(_find_unstored_change(aggregate))
+        raise
+    finally:
+        with suppress(ValueError):  # Another task may close a generator that is suspended in the block.
+            _used_aggregates.reset(token)
+    for aggregate in used.values():
+        if problem := _find_unstored_change(aggregate):
+            raise RuntimeError(f"{type(aggregate).__name__} {aggregate.id} {problem}")
+
+
+def _note_use(aggregate: Aggregate) -> None:
+    if (used := _used_aggregates.get()) is not None:
+        used[id(aggregate)] = aggregate
+
+
+def _find_unstored_change(aggregate: Aggregate) -> str:
+    if aggregate._is_damaged:
+        return ""
+    if aggregate._copy is None:
+        return "has events that would not be stored: pass a new aggregate to `tx.add`" if aggregate._pending else ""
+    if aggregate.version == 0:
+        return "would not be stored, because it has no event: `record` its first one"
+    if changed := find_differences(aggregate, aggregate._copy):
+        return (
+            f"has a change to {', '.join(changed)} that its events do not explain: call `record`, change the state only"
+            " in `apply`, and use nothing there but the event and the state"
+        )
+    return ""
+
+
+def watch(aggregate: Aggregate) -> None:
+    """Let `checking_aggregates` check an aggregate that a transaction has just added or loaded."""
+    _note_use(aggregate)
+    if aggregate._copy is None:
+        copy = type(aggregate)(aggregate.id)
+        if aggregate.version == len(aggregate._pending):
+            for event in aggregate._pending:
+                advance_encoded(copy, event)
+        else:
+            vars(copy).update(deepcopy(read_state(aggregate), {id(aggregate): copy}), version=aggregate.version)
+        aggregate._copy = copy
 
 
 def is_damaged(aggregate: Aggregate) -> bool:
@@ -182,11 +268,12 @@ def copy_recorded_events(source: Aggregate, replacement: Aggregate) -> None:
 def set_recorder(aggregate: Aggregate, on_record: Callable[[Any], None]) -> None:
     """Pass each event that the aggregate records from now on to `on_record`."""
     aggregate._on_record, aggregate._is_read_only = on_record, False
+    watch(aggregate)
 
 
 def make_read_only(aggregate: Aggregate) -> None:
     """Make `record` raise, because no transaction would store the event."""
-    aggregate._on_record, aggregate._is_read_only = None, True
+    aggregate._on_record, aggregate._copy, aggregate._is_read_only = None, None, True
 
 
 def take_pending(aggregate: Aggregate) -> Sequence[EncodedEvent]:

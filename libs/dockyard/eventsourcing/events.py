@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
+from itertools import count
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar
 
@@ -16,6 +17,8 @@ from dockyard.personal_data import KEY_BYTES_MAX, PersonalValue, clear_values, f
 E = TypeVar("E")
 
 Upcaster = Callable[[dict[str, Any]], dict[str, Any]]
+
+_recording_order = count()
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,12 +73,16 @@ def event(
 
 
 class EncodedEvent(NamedTuple):
-    """An event as JSON: in full, and as the table `events` has it, with null for its personal values."""
+    """An event as JSON: in full, and as the table `events` has it, with null for its personal values.
+
+    `order` increases with each event that this process records, whatever its aggregate.
+    """
 
     schema: EventSchema
     full: bytes
     stored: bytes
     personal: Sequence[PersonalValue]
+    order: int
 
 
 class EventCodec:
@@ -121,7 +128,7 @@ class EventCodec:
             raise InvalidRequestError(f"the event {schema.name} must not contain a NUL character")
         full, personal = msgspec.json.encode(data), find_values(codec.type, data, aggregate_id)
         if not personal:
-            return EncodedEvent(schema, full, full, ())
+            return EncodedEvent(schema, full, full, (), next(_recording_order))
         if not all(value.subject for value in personal):
             raise TypeError(f"the event {schema.name} has personal data, so the field of its subject must not be empty")
         if not all(value.is_indexable for value in personal):
@@ -131,7 +138,7 @@ class EventCodec:
             codec.from_json(data)
         except Exception as error:  # Validators may raise anything.
             raise TypeError(f"{schema.name} must also be valid when its personal data is None: {error}") from error
-        return EncodedEvent(schema, full, msgspec.json.encode(data), personal)
+        return EncodedEvent(schema, full, msgspec.json.encode(data), personal, next(_recording_order))
 
     def decode(self, name: str, version: int, payload: str) -> Any:
         """Deserialise a stored event, after converting it from `version` to the current schema.

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of, make_read_only
+from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.snapshots import SnapshotCodec
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
@@ -49,7 +49,7 @@ async def _load_from_snapshots(
 
 
 def restore(cls: type[A], events: Sequence[StoredEvent], state: Mapping[str, Any] | None = None) -> A:
-    """Build a read-only aggregate from its events. With a snapshot's `state`, the first event is already applied.
+    """Build an aggregate from its events. With a snapshot's `state`, the first event is already applied.
 
     Raises:
         UnavailableError: If an event cannot be decoded or applied. A newer release may have written it, so a retry on
@@ -59,7 +59,7 @@ def restore(cls: type[A], events: Sequence[StoredEvent], state: Mapping[str, Any
     try:
         if state is not None:
             vars(aggregate).update(state, version=events[0].version)
-        for event in events[state is not None :]:
+        for event in events if state is None else events[1:]:
             advance(aggregate, definition.events.decode(event.type, event.schema_version, event.data))
     except Exception as error:  # Upcasters and `apply` may raise anything.
         log.exception("event store: cannot replay a stream", extra={"stream_id": aggregate.id})
@@ -67,7 +67,6 @@ def restore(cls: type[A], events: Sequence[StoredEvent], state: Mapping[str, Any
             f"this replica cannot read the events of {aggregate.id}", code="history-unreadable"
         ) from error
     aggregate.position = events[-1].position
-    make_read_only(aggregate)
     return aggregate
 
 

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
-from sqlalchemy import BigInteger, ColumnElement, Table, column, exists, func, select, table
+from sqlalchemy import BigInteger, ColumnElement, Table, column, exists, func, select, table, text
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Connection
 from dockyard.db.transaction_guard import refuse_inside_transaction
-from dockyard.errors import UnavailableError, check_timeout
+from dockyard.errors import StartupError, UnavailableError, check_timeout
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
@@ -35,6 +35,15 @@ CATCH_UP_TIMEOUT_SECONDS = 5.0
 
 CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger), schema="dockyard").alias()
 QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"), schema="dockyard").alias()
+# Returns the other projection that the table has belonged to, if any.
+CLAIM_TABLE = text(
+    """
+    WITH claimed AS (
+        INSERT INTO dockyard.projected_tables AS stored VALUES (:table, :projection)
+        ON CONFLICT (name) DO UPDATE SET projection = :projection WHERE stored.projection <> :projection)
+    SELECT projection FROM dockyard.projected_tables WHERE name = :table AND projection <> :projection
+    """
+)
 
 
 class Projection:
@@ -62,7 +71,7 @@ class Projection:
             raise ValueError(f"list the tables that projection {name} writes, so that a rebuild can replace them")
         self.name = name
         self._classes = {definition_of(cls).name: cls for cls in ([of] if isinstance(of, type) else of)}
-        self._tables = [item if isinstance(item, Table) else item.__table__ for item in tables]
+        self.tables = [item if isinstance(item, Table) else item.__table__ for item in tables]
         self.function = function
         self._applier = applier
         self._get_context = get_context
@@ -107,7 +116,7 @@ class Projection:
         """
         return exists().where(QUARANTINE.c.projection == self.name, QUARANTINE.c.stream_id == aggregate_id)
 
-    async def rebuild(self, key: str) -> RebuildProgress:
+    async def rebuild(self, key: str, *, force: bool = False) -> RebuildProgress:
         """Replay events into new tables for a few seconds at most, while the old tables serve queries.
 
         Repeat it with the same idempotency `key`, on any replica, until the result's `is_done` is true. The new
@@ -116,16 +125,26 @@ class Projection:
         Raises:
             ConflictError: If another rebuild is running, a view or foreign key depends on one of the tables, one is
                 append-only, partitioned or has row-level security, or the handler names one with its schema in SQL that
-                bypasses the session.
+                bypasses the session, or writes a table that `tables` omits. Without `force`, also if the result is
+                worse (code `rebuild-incomplete`): the handler fails on more aggregates, or leaves a filled table empty.
         """
         context = self._get_context()
-        names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self._tables]
+        names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self.tables]
         url = context.settings.database_url
         rebuilder = ProjectionRebuilder(url, self.name, self._classes, names, self._apply, context.clock)
-        return await rebuilder.resume(key)
+        return await rebuilder.resume(key, force=force)
 
-    def open(self, context: FrameworkContext) -> None:
-        """Start the projector. The service calls this at startup."""
+    async def open(self, context: FrameworkContext) -> None:
+        """Start the projector. Raises `StartupError` if it would apply events to another projection's rows."""
+        for item in self.tables:
+            values = {"table": item.fullname, "projection": self.name}
+            async with context.database.transaction() as connection:
+                previous = await connection.scalar(CLAIM_TABLE, values)
+                if previous and await connection.session.scalar(select(exists().select_from(item))):
+                    raise StartupError(
+                        f"the projection {self.name} would apply all events again to {item.fullname}, which {previous}"
+                        f' has filled: keep `name="{previous}"` and rebuild it, or use a new table'
+                    )
         projector = context.get(self._create_projector)
         context.add_task(projector.run)
         for cls in self._classes.values():

@@ -14,6 +14,7 @@ ADR 8.
 """
 
 import re
+from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
@@ -65,11 +66,14 @@ LOCATE_TABLES = text(
      ORDER BY place
     """
 ).bindparams(*text_arrays("tables"))
-# How often the open transaction has read or written the given tables, including in statements that failed.
+# How often the open transaction has written each table that is not a copy, including in statements that failed. For the
+# live tables of the read model, reads count too.
 COUNT_TABLE_USES = text(
     """
-    SELECT sum(seq_scan + coalesce(idx_scan, 0) + n_tup_ins) FROM pg_stat_xact_user_tables
-     WHERE relid = ANY(CAST(:oids AS oid[]))
+    SELECT schemaname || '.' || relname, is_live,
+           n_tup_ins + n_tup_upd + n_tup_del + is_live::int * (seq_scan + coalesce(idx_scan, 0))
+      FROM pg_stat_xact_user_tables, LATERAL (SELECT relid = ANY(CAST(:oids AS oid[])) AS is_live) AS flag
+     WHERE NOT starts_with(schemaname, :prefix) AND NOT starts_with(schemaname, 'pg_temp')
     """
 )
 # Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
@@ -101,6 +105,13 @@ COPY_CHECKPOINT = """
     INSERT INTO dockyard.projections AS serving (name, sequence) SELECT name, sequence FROM {prefix}projections
     ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
 """
+# Selects one of the streams that only the rebuild cannot apply, and their number.
+SELECT_NEW_FAILURE = """
+    SELECT stream_id, reason, count(*) OVER () AS streams FROM {prefix}quarantined_streams AS copy
+      JOIN dockyard.projections AS serving ON name = projection AND from_position <= sequence
+     WHERE NOT EXISTS (SELECT FROM dockyard.quarantined_streams WHERE (projection, stream_id) = (name, copy.stream_id))
+     ORDER BY from_position LIMIT 1
+"""
 DELETE_QUARANTINE = text("DELETE FROM dockyard.quarantined_streams WHERE projection = :view")
 COPY_QUARANTINE = "INSERT INTO dockyard.quarantined_streams SELECT * FROM {prefix}quarantined_streams"
 SELECT_PROGRESS = """
@@ -128,8 +139,8 @@ class RebuildProgress:
     quarantined_streams: int
 
 
-class _LiveTableUsedError(UnavailableError):
-    """An error raised when a handler bypasses the copies. As an `UnavailableError`, it quarantines no stream."""
+class _RebuildRefusedError(UnavailableError):
+    """An error for a rebuild whose copies must not go live. As an `UnavailableError`, it quarantines no stream."""
 
 
 class ProjectionRebuilder:
@@ -159,14 +170,14 @@ class ProjectionRebuilder:
         self._apply = apply
         self._clock = clock
 
-    async def resume(self, key: str) -> RebuildProgress:
+    async def resume(self, key: str, *, force: bool) -> RebuildProgress:
         """Start or continue the read model rebuild identified by an idempotency key, and return its progress.
 
         Call repeatedly with the same key until `is_done` is true. The work of an expired attempt is taken over.
 
         Raises:
             ConflictError: If another attempt is active, a dependent object or missing privilege prevents the rebuild,
-                or the handler cannot be directed to the copies.
+                the handler cannot be directed to the copies, or they are worse than the live tables without `force`.
         """
         # COMMENT ON TABLE accepts no bind parameters. A hex digest is safe to interpolate, whatever the key is.
         attempt_id = sha256(key.encode()).hexdigest()
@@ -176,13 +187,16 @@ class ProjectionRebuilder:
             await self._locate_tables(database)
             event.listen(database.engine.sync_engine, "before_cursor_execute", self._redirect, retval=True)
             try:
-                is_done = await self._claim(database, attempt_id) or await self._build(database, attempt_id)
+                is_done = await self._claim(database, attempt_id) or await self._build(database, attempt_id, force)
             except (InvalidSchemaNameError, UndefinedTableError):
                 # A concurrent request with the same key has finished the rebuild, or a migration has changed a table.
                 # The next request reports the former, or starts again.
                 is_done = False
-            except _LiveTableUsedError as error:
-                raise ConflictError(error.message, code="rebuild-not-allowed") from error
+            except _RebuildRefusedError as error:
+                async with database.transaction() as connection:  # A corrected handler must start from the first event.
+                    await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
+                    await self._run_step(connection, "discard", attempt_id)
+                raise ConflictError(error.message, code=error.code) from error
             except (DependentObjectsStillExistError, InsufficientPrivilegeError) as error:
                 detail = " ".join(filter(None, (error.args[0], error.detail)))
                 raise ConflictError(
@@ -220,18 +234,38 @@ class ProjectionRebuilder:
         return sql, values
 
     async def _apply_to_copies(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
-        """Call the handler, and fail if it used a live table, which would leave the copy incomplete."""
-        oids = {"oids": [table.oid for table in self._tables]}
-        uses = await connection.scalar(COUNT_TABLE_USES, oids)
+        """Call the handler, and fail if it bypassed the copies: they would be incomplete, or events count twice."""
+        uses = await self._count_table_uses(connection)
         try:
             async with connection.savepoint():
                 await self._apply(connection, events)
         finally:
-            if not connection.is_closed and await connection.scalar(COUNT_TABLE_USES, oids) != uses:
-                raise _LiveTableUsedError(
-                    f"the handler of {self._projection} used a live table during the rebuild: leave the schema out of"
-                    " its SQL, or run that SQL through the session"
+            if not connection.is_closed and (used := await self._count_table_uses(connection) - uses):
+                name, is_live = min(used)
+                problem = (
+                    "used a live table during the rebuild: leave the schema out of its SQL, or run that SQL through"
+                    " the session"
+                    if is_live
+                    else f"writes {name}, in which a rebuild would count all events twice: add it to `tables`"
                 )
+                raise _RebuildRefusedError(f"the handler of {self._projection} {problem}", code="rebuild-not-allowed")
+
+    async def _count_table_uses(self, connection: Connection) -> Counter[tuple[str, bool]]:
+        values = {"oids": [table.oid for table in self._tables], "prefix": SCHEMA_PREFIX}
+        rows = await connection.execute(COUNT_TABLE_USES, values)
+        return Counter({(name, is_live): count for name, is_live, count in rows})
+
+    async def _find_loss(self, connection: Connection) -> str:
+        """Describe what the copies lack although the live tables have it, if anything."""
+        if failed := (await connection.execute(with_prefix(SELECT_NEW_FAILURE, self._prefix))).one_or_none():
+            return (
+                f"its handler fails on {failed.streams} more aggregates, such as {failed.stream_id} ({failed.reason})"
+            )
+        for table in self._tables:
+            copy = f"{self._schema}.{table.name}"
+            if await connection.scalar(text(f"SELECT EXISTS (TABLE {table.full_name}) AND NOT EXISTS (TABLE {copy})")):
+                return f"its handler leaves {table.name} empty"
+        return ""
 
     async def _claim(self, database: Database, attempt_id: str) -> bool:
         """Make the rebuild attempt `attempt_id` the owner of a read model's rebuild, or return True if it has finished.
@@ -264,7 +298,7 @@ class ProjectionRebuilder:
             failpoint(AFTER_START)
         return False
 
-    async def _build(self, database: Database, attempt_id: str) -> bool:
+    async def _build(self, database: Database, attempt_id: str, force: bool) -> bool:
         """Replay events into the new read model for a limited time, and return whether it has gone live."""
         updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply_to_copies, self._prefix)
         if not await self._catch_up(updater):
@@ -276,7 +310,7 @@ class ProjectionRebuilder:
             return False
         try:
             async with database.transaction() as connection:
-                is_done = await self._swap_tables(connection, updater, attempt_id)
+                is_done = await self._swap_tables(connection, updater, attempt_id, force)
         except LockTimeoutError:
             log.info("rebuild timed out waiting for a lock to swap tables", extra={"projection": self._projection})
             return False
@@ -293,7 +327,9 @@ class ProjectionRebuilder:
                 return True
         return False
 
-    async def _swap_tables(self, connection: Connection, updater: ProjectionUpdater, attempt_id: str) -> bool:
+    async def _swap_tables(
+        self, connection: Connection, updater: ProjectionUpdater, attempt_id: str, force: bool
+    ) -> bool:
         """Replace the live tables with the rebuilt ones, or return False if the rebuild still lags.
 
         One more batch of events is applied first. The swap also replaces the live checkpoint and quarantine, and drops
@@ -304,6 +340,12 @@ class ProjectionRebuilder:
         """
         await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
         await updater.advance_within(connection)
+        if not force and (loss := await self._find_loss(connection)):
+            raise _RebuildRefusedError(
+                f"the rebuild of {self._projection} was discarded, because {loss}: correct the handler, or pass"
+                " `--force` to replace the read model anyway",
+                code="rebuild-incomplete",
+            )
         if not await connection.count(with_prefix(COPY_CHECKPOINT, self._prefix)):
             return False
         await connection.execute(DELETE_QUARANTINE, {"view": self._projection})

@@ -8,7 +8,7 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing import tracking
-from dockyard.eventsourcing.aggregate import Aggregate, definition_of
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of, make_read_only
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import load_aggregates, restore, to_recorded
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
@@ -50,6 +50,7 @@ class Repository(Generic[A]):
             raise tracking.not_found_error(self._cls, aggregate_id)
         if isinstance(aggregate, UnavailableError):
             raise aggregate
+        make_read_only(aggregate)
         return aggregate
 
     async def history(self, aggregate_id: str) -> Sequence[RecordedEvent]:
@@ -146,7 +147,9 @@ class Repository(Generic[A]):
         ]
         if not versions:
             raise NotFoundError(f"{aggregate_id} did not exist at the requested version or time")
-        return restore(self._cls, events[: versions[-1]])
+        aggregate = restore(self._cls, events[: versions[-1]])
+        make_read_only(aggregate)
+        return aggregate
 
     async def _load_versions(self, aggregate_id: str, after: int, last: int) -> Sequence[StoredEvent]:
         async with self._get_context().database.read() as connection:

@@ -13,7 +13,7 @@ from dockyard.payloads import decode_nested, encode_nested, find_change
 
 # The attributes of `Aggregate` itself, which are not part of a snapshot.
 BASE_ATTRIBUTES = frozenset(
-    {"id", "version", "position", "_recorded", "_pending", "_on_record", "_is_read_only", "_is_damaged"}
+    {"id", "version", "position", "_recorded", "_pending", "_on_record", "_is_read_only", "_is_damaged", "_copy"}
 )
 
 

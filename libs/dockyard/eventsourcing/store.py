@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 
 import msgspec
-from sqlalchemy import Text, TextClause, bindparam, text
+from sqlalchemy import TextClause, text
 
 from dockyard.db.batch_sql import integer_arrays, text_arrays, timestamp_arrays
 from dockyard.db.connection import Connection, Values
@@ -20,38 +20,38 @@ from dockyard.personal_data import PersonalValue
 
 # Appends to each stream only if it has the expected version: a new stream is `opened`, an existing one is `moved` to
 # its next version, and only these `winners` get their events `added`. Streams are locked in ID order to prevent
-# deadlocks. An event gets its position while its stream is locked, so positions increase with versions.
+# deadlocks. An event gets its position while its stream is locked, and in the order of the arrays.
 _APPEND = """
     WITH requested AS (
-        SELECT * FROM unnest(:stream_ids, :expected, :counts) AS requested (stream_id, expected, count)
+        SELECT * FROM unnest(:stream_ids, :stream_types, :expected, :counts)
+                      AS requested (stream_id, stream_type, expected, count)
     ), opened AS (
         INSERT INTO dockyard.event_streams (stream_id, stream_type, version)
-        SELECT stream_id, :stream_type, count FROM requested WHERE expected = 0 ORDER BY stream_id COLLATE "C"
+        SELECT stream_id, stream_type, count FROM requested WHERE expected = 0
+         ORDER BY stream_id COLLATE "C", stream_type COLLATE "C"
         ON CONFLICT DO NOTHING
-        RETURNING stream_id
+        RETURNING stream_id, stream_type
     ), locked AS (
-        SELECT stream_id FROM dockyard.event_streams JOIN requested USING (stream_id)
-         WHERE stream_type = :stream_type AND requested.expected > 0
-         ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
+        SELECT requested.* FROM dockyard.event_streams JOIN requested USING (stream_id, stream_type) WHERE expected > 0
+         ORDER BY stream_id COLLATE "C", stream_type COLLATE "C" FOR UPDATE OF event_streams
     ), moved AS (
-        UPDATE dockyard.event_streams SET version = event_streams.version + requested.count
-          FROM requested JOIN locked USING (stream_id)
-         WHERE event_streams.stream_id = requested.stream_id AND stream_type = :stream_type
-           AND event_streams.version = requested.expected
-        RETURNING event_streams.stream_id
+        UPDATE dockyard.event_streams AS stream SET version = version + count FROM locked
+         WHERE (stream.stream_id, stream.stream_type, version) = (locked.stream_id, locked.stream_type, expected)
+        RETURNING stream.stream_id, stream.stream_type
     ), winners AS (
-        SELECT stream_id FROM opened UNION ALL SELECT stream_id FROM moved
+        TABLE opened UNION ALL TABLE moved
     ), added AS (
         INSERT INTO dockyard.events
                (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
-        SELECT stream_id, :stream_type, version, type, schema_version, data::jsonb, traceparent, recorded_at
-          FROM unnest(:event_stream_ids, :versions, :types, :schema_versions, :data, :traceparents, :recorded_at)
-               AS event (stream_id, version, type, schema_version, data, traceparent, recorded_at)
-          JOIN winners USING (stream_id)
-         ORDER BY stream_id COLLATE "C", version
-        RETURNING stream_id, version, sequence
+        SELECT stream_id, stream_type, version, type, schema_version, data::jsonb, traceparent, recorded_at
+          FROM unnest(:event_stream_ids, :event_stream_types, :versions, :types, :schema_versions, :data, :traceparents,
+                      :recorded_at) WITH ORDINALITY
+               AS event (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at, place)
+          JOIN winners USING (stream_id, stream_type)
+         ORDER BY place
+        RETURNING stream_id, stream_type, version, sequence
     ){}
-    SELECT stream_id, max(sequence) FROM added GROUP BY stream_id
+    SELECT stream_type, stream_id, max(sequence) FROM added GROUP BY stream_type, stream_id
 """
 
 
@@ -64,23 +64,24 @@ class PostgresEventStore:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def append(self, stream_type: str, appends: Sequence[AppendRequest]) -> Mapping[str, int]:
+    async def append(self, appends: Sequence[AppendRequest]) -> Mapping[tuple[str, str], int]:
         """Append events to several event store streams, each only if it is at its expected version.
 
         Each request must name a different stream and contain at least one event.
 
         Returns:
-            The position of each stream's last event, by stream id. A stream at another version gets no events and is
+            The position of each stream's last event, by type and id. A stream at another version gets no events and is
             left out, which does not affect the others.
         """
-        assert len({append.stream_id for append in appends}) == len(appends), (
+        assert len({(append.stream_type, append.stream_id) for append in appends}) == len(appends), (
             "each stream may appear only once per append"
         )
         assert all(append.events for append in appends), "each append request needs at least one event"
-        statement, params = APPEND, {"stream_type": stream_type, **_append_columns(appends)}
+        statement, params = APPEND, _append_columns(appends)
         if personal := _personal_rows(appends):
             statement, params["personal"] = APPEND_WITH_PERSONAL_DATA, msgspec.json.encode(personal).decode()
-        return dict(await self._connection.execute(statement, params))
+        rows = await self._connection.execute(statement, params)
+        return {(stream_type, stream_id): position for stream_type, stream_id, position in rows}
 
     async def load(self, stream_type: str, stream_ids: Collection[str]) -> Mapping[str, Sequence[StoredEvent]]:
         """Load all events of each event store stream in `stream_ids`, oldest first, omitting unknown streams."""
@@ -140,6 +141,7 @@ class NewEvent(msgspec.Struct, frozen=True):
     """An event to append to the event store, with its type name, JSON payload, time and trace context.
 
     `personal` has the values that are stored next to the event, so that they can be erased. They are null in `data`.
+    The events of one append get their positions by ascending `order`.
     """
 
     type: str
@@ -148,11 +150,13 @@ class NewEvent(msgspec.Struct, frozen=True):
     traceparent: str = ""
     schema_version: int = 1
     personal: Sequence[PersonalValue] = ()
+    order: int = 0
 
 
 class AppendRequest(msgspec.Struct, frozen=True):
     """A request to append events to one event store stream if it is at `expected_version` (0 for a new stream)."""
 
+    stream_type: str
     stream_id: str
     expected_version: int
     events: Sequence[NewEvent]
@@ -200,12 +204,13 @@ _INSERT_PERSONAL_DATA = """, personal AS (
         INSERT INTO dockyard.personal_data (sequence, subject, path, value)
         SELECT sequence, subject, ARRAY(SELECT jsonb_array_elements_text(path)), value
           FROM jsonb_to_recordset(CAST(:personal AS text)::jsonb)
-               AS new (stream_id text, version int, subject text, path jsonb, value jsonb)
-          JOIN added USING (stream_id, version)
+               AS new (stream_id text, stream_type text, version int, subject text, path jsonb, value jsonb)
+          JOIN added USING (stream_id, stream_type, version)
     )"""
 _APPEND_PARAMS = (
-    bindparam("stream_type", type_=Text),
-    *text_arrays("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
+    *text_arrays(
+        "stream_ids", "stream_types", "event_stream_ids", "event_stream_types", "types", "data", "traceparents"
+    ),
     *integer_arrays("expected", "counts", "versions", "schema_versions"),
     *timestamp_arrays("recorded_at"),
 )
@@ -263,17 +268,20 @@ READ_BETWEEN = text(
 )
 
 
-def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
+def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, object]:
     events = [
-        (append.stream_id, append.expected_version + number, event)
+        (append, append.expected_version + number, event)
         for append in appends
         for number, event in enumerate(append.events, start=1)
     ]
+    events.sort(key=lambda item: item[2].order)
     return {
         "stream_ids": [append.stream_id for append in appends],
+        "stream_types": [append.stream_type for append in appends],
         "expected": [append.expected_version for append in appends],
         "counts": [len(append.events) for append in appends],
-        "event_stream_ids": [stream_id for stream_id, _, _ in events],
+        "event_stream_ids": [append.stream_id for append, _, _ in events],
+        "event_stream_types": [append.stream_type for append, _, _ in events],
         "versions": [version for _, version, _ in events],
         "types": [event.type for _, _, event in events],
         "schema_versions": [event.schema_version for _, _, event in events],
@@ -285,7 +293,7 @@ def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]
 
 def _personal_rows(appends: Sequence[AppendRequest]) -> list[dict[str, object]]:
     return [
-        {"stream_id": append.stream_id, "version": version, **value._asdict()}
+        {"stream_id": append.stream_id, "stream_type": append.stream_type, "version": version, **value._asdict()}
         for append in appends
         for version, event in enumerate(append.events, start=append.expected_version + 1)
         for value in event.personal

@@ -1,6 +1,6 @@
 """The aggregates of one database transaction: an identity map, and the events that are appended before the commit."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -10,7 +10,7 @@ from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import ConflictError, DockyardError, NotFoundError, VersionConflictError
 from dockyard.eventsourcing.aggregate import (
     Aggregate,
-    advance,
+    advance_encoded,
     copy_recorded_events,
     definition_of,
     is_damaged,
@@ -84,6 +84,7 @@ def check_new(aggregate: Aggregate, known: Collection[tuple[type[Aggregate], str
     if not is_new(aggregate):
         raise ValueError(f"{cls.__name__} {aggregate.id} is not new; changes to a loaded aggregate need no `tx.add`")
     if (cls, aggregate.id) in known:
+        take_pending(aggregate)  # The handler learns that these events are not stored.
         raise _already_exists_error(aggregate)
 
 
@@ -134,8 +135,8 @@ async def _replace_damaged(unit: UnitOfWork, damaged: A) -> A:
     if change is not None:
         if aggregate.version != change.expected_version:
             raise _conflict_error(unit, change)
-        for schema, payload, *_ in change.encoded:
-            advance(aggregate, definition_of(cls).events.decode(schema.name, schema.version, payload.decode()))
+        for event in change.encoded:
+            advance_encoded(aggregate, event)
         change.aggregate = aggregate
     copy_recorded_events(damaged, aggregate)
     tracked.aggregates[cls, damaged.id] = aggregate
@@ -173,8 +174,8 @@ def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
     changes = _get_tracked(tx.unit).changes.setdefault(cls, {})
     change = changes.setdefault(aggregate.id, _PendingEvents(aggregate, previous_version))
     change.encoded += pending
-    for schema, _, payload, personal in pending:
-        change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version, personal))
+    for schema, _, payload, personal, order in pending:
+        change.events.append(NewEvent(schema.name, payload, tx.now, tx.traceparent, schema.version, personal, order))
     if snapshots := definition_of(cls).snapshots:
         snapshots.check(aggregate)  # At every event, so that a missing annotation shows in the first test.
         if aggregate.version // snapshots.every > previous_version // snapshots.every:
@@ -190,22 +191,27 @@ async def _write_changes(unit: UnitOfWork, _items: list[None]) -> None:
     # Streams are locked last in every transaction. That prevents deadlocks, and holds back the watermark only briefly.
     await unit.flush()
     tracked = _get_tracked(unit)
-    changes, tracked.changes = tracked.changes, {}
-    for cls in sorted(changes, key=lambda cls: definition_of(cls).name):
-        await _append(unit, cls, list(changes[cls].values()))
+    by_class, tracked.changes = tracked.changes, {}
+    requests = [
+        AppendRequest(definition_of(cls).name, change.aggregate.id, change.expected_version, change.events)
+        for cls, changes in by_class.items()
+        for change in changes.values()
+    ]
+    positions = await PostgresEventStore(unit.connection).append(requests) if requests else {}
+    for cls, changes in by_class.items():
+        await _finish_append(unit, cls, list(changes.values()), positions)
 
 
-async def _append(unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_PendingEvents]) -> None:
-    store = PostgresEventStore(unit.connection)
-    requests = [AppendRequest(change.aggregate.id, change.expected_version, change.events) for change in changes]
-    positions = await store.append(definition_of(cls).name, requests)
+async def _finish_append(
+    unit: UnitOfWork, cls: type[Aggregate], changes: Sequence[_PendingEvents], positions: Mapping[tuple[str, str], int]
+) -> None:
     for change in changes:
-        if change.aggregate.id not in positions:
+        if (stream := (definition_of(cls).name, change.aggregate.id)) not in positions:
             raise _conflict_error(unit, change)
-        change.aggregate.position = positions[change.aggregate.id]
+        change.aggregate.position = positions[stream]
     snapshots = {change.aggregate.id: change.snapshot for change in changes if change.snapshot}
     if (codec := definition_of(cls).snapshots) and snapshots:
-        await store.save_snapshots(definition_of(cls).name, codec.schema, snapshots)
+        await PostgresEventStore(unit.connection).save_snapshots(definition_of(cls).name, codec.schema, snapshots)
     unit.after_commit(partial(_on_commit, unit.context, cls, [(c.aggregate, c.aggregate.version) for c in changes]))
 
 

@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.watcher import Watcher
 from dockyard.errors import UnavailableError
-from dockyard.eventsourcing.aggregate import Aggregate, definition_of, is_damaged
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of, is_damaged, make_read_only
 from dockyard.eventsourcing.loading import load_aggregates
 
 A = TypeVar("A", bound=Aggregate)
@@ -94,5 +94,6 @@ class AggregateWatcher(Generic[A]):
             loaded = await load_aggregates(connection, self._cls, ids)
         readable = {key: item for key, item in loaded.items() if not isinstance(item, UnavailableError)}
         for aggregate in readable.values():
+            make_read_only(aggregate)
             self._remember(aggregate)
         return readable

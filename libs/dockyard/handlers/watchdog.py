@@ -13,6 +13,7 @@ from typing import Any, Generic, TypeVar
 from dockyard.db.connection import Connection
 from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, is_unanswered, sqlstate
 from dockyard.errors import DockyardError, HandlerTimeoutError, PendingError, list_errors
+from dockyard.eventsourcing.aggregate import checking_aggregates
 from dockyard.process.progress import report_progress
 from dockyard.settings import ServiceSettings
 from dockyard.telemetry.logs import get_logger
@@ -146,7 +147,7 @@ async def run_handler(settings: ServiceSettings, connection: Connection | None, 
 
 async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R:
     try:
-        with nullcontext() if connection is None else connection.guard.inside():
+        with nullcontext() if connection is None else connection.guard.inside(), checking_aggregates():
             return await invocation.function()
     except SystemExit as error:  # It would stop the event loop.
         raise HandlerAbortedError(f"{invocation.name} raised SystemExit") from error

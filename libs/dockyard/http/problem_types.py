@@ -184,6 +184,9 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "not-skippable": ProblemType("This step cannot be skipped. `detail` lists the steps that can.", RELOAD_STATE),
     "signal-too-late": ProblemType("The wait has ended, or the saga will not reach it.", RELOAD_STATE, DO_NOT_RETRY),
     "concurrent-update": ProblemType("Another process or operator changed the transaction first.", RELOAD_STATE),
+    "rebuild-incomplete": ProblemType(
+        "The rebuilt read model lacked data that the live one has, and was discarded.", RELOAD_STATE
+    ),
     "rebuild-not-allowed": ProblemType(
         "The database does not allow the projection to be rebuilt. `detail` gives the reason.", RELOAD_STATE
     ),

@@ -79,7 +79,7 @@ def is_retry(request: BarrierClaimRequest, row: BarrierRow) -> bool:
     """Return whether a request repeats the one that has claimed its key, and does not reuse the key for another."""
     if request.key.operation is not Operation.DO:  # A participant ends a hold without knowing all about its request.
         return request.fingerprint.matches(row.fingerprint)
-    if request.is_saga_step and not row.is_choreographed:  # Any participant's event can make a rule claim the key.
+    if request.is_saga_step and not row.is_choreographed:  # Any participant's event can claim the key.
         return (request.action, request.mode, request.coordinator) == (row.action, row.mode, row.coordinator)
     return request.mode is row.mode and request.fingerprint.matches(row.fingerprint)
 
@@ -117,7 +117,7 @@ class BarrierClaimRequest(msgspec.Struct, frozen=True):
         action: The name of the action, or empty for a client's idempotency key.
         coordinator: The service that must report the distributed transaction as ended before the record is purged.
         is_saga_step: True if the key alone identifies the request, so that a retry may have another fingerprint.
-        is_choreographed: True if a choreography's rule makes the request.
+        is_choreographed: True if a choreography makes the request.
         action_succeeded: For a compensation, true if the coordinator knows that its action succeeded.
     """
 
@@ -210,7 +210,7 @@ class BarrierRow(msgspec.Struct, frozen=True):
         mode: The execution mode of the request that claimed the key.
         action: The action of that request.
         coordinator: The coordinator of that request.
-        is_choreographed: True if a choreography's rule made that request.
+        is_choreographed: True if a choreography made that request.
     """
 
     fingerprint: bytes

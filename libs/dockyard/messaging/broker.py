@@ -30,6 +30,7 @@ class BrokerStreamInfo:
         count: Number of retained events.
         last_event_id: ID of the event numbered `last`, even if it has been trimmed, or "" if it is lost.
         group_offsets: The offset that each consumer group has committed. A faulty group may report any number.
+        queue_lags: For how many seconds events have waited since each group read them. See `queue_lag`.
         verification_requests: ID of each group's newest request to verify the stream, if it is still waiting.
     """
 
@@ -39,6 +40,7 @@ class BrokerStreamInfo:
     count: int
     last_event_id: str
     group_offsets: Mapping[str, int]
+    queue_lags: Mapping[str, int]
     verification_requests: Mapping[str, str]
 
     def is_intact(self, writer: str, after: int, upto: int) -> bool:

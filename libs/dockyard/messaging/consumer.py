@@ -26,6 +26,7 @@ from dockyard.jobs.table import append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.external_subscriber import ExternalSubscriber
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
+from dockyard.messaging.queue_lag import QueueLag
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.retry_queue import MessageHandler, RetryQueue, to_job
 from dockyard.messaging.topics import Topic, subscribed_streams, topic_of
@@ -309,6 +310,8 @@ class Consumer:
     async def _run_handler(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         await self._apply(unit, deliveries)
         unit.after_commit(partial(self._consumed.inc, len(deliveries)))
+        for event_type in {delivery.type for delivery in deliveries}:
+            unit.after_commit(partial(self._context.get(QueueLag).note_handled, self._retry_queue.kind, event_type))
 
     async def _commit_offsets(self, offsets: dict[str, int], missing: Mapping[str, int | None]) -> bool:
         """Save the consumer group's offsets in the database, then commit them to the broker.

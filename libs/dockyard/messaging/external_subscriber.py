@@ -20,6 +20,7 @@ from dockyard.handlers.watchdog import CLEAN_UP_SECONDS, Invocation, run_handler
 from dockyard.jobs.queue import JobKind, JobQueue
 from dockyard.jobs.table import Job
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.queue_lag import QueueLag
 from dockyard.messaging.retry_queue import from_job
 from dockyard.messaging.subscriptions import EventSelector, KnownTypes
 from dockyard.messaging.tracing import process_spans
@@ -124,6 +125,7 @@ class ExternalSubscriber:
             raise InDoubtError(error.message) from error
         failpoint(self._failpoint)
         self._consumed.inc()
+        self._context.get(QueueLag).note_handled(self.group, event.type)
 
     async def _call_handler(self, event: DeliveredEvent, deadline: float) -> None:
         subscription = self._subscription

@@ -199,13 +199,13 @@ class StreamReconciler:
             # cannot make the broker appear to be ahead.
             infos = await self._broker.describe_streams(self.groups_by_stream)
         except DockyardError:
-            await self._report_lag(is_idle=False)
+            await self._report_lag({}, is_idle=False)
             raise
         states = await self._load_stream_states(infos)
         is_idle = all(
             state.last_number == state.consumed_up_to and not state.has_new_events for state in states.values()
         )
-        await self._report_lag(is_idle=is_idle)
+        await self._report_lag(infos, is_idle=is_idle)
         for stream, state in states.items():
             self.last_published[stream], self.consumed_up_to[stream] = await self._reconcile_stream(
                 stream, state, infos.get(stream)
@@ -247,7 +247,7 @@ class StreamReconciler:
         self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
         return info.last, max(state.consumed_up_to, min([*offsets.values(), info.last]))
 
-    async def _report_lag(self, *, is_idle: bool) -> None:
+    async def _report_lag(self, infos: Mapping[str, BrokerStreamInfo], *, is_idle: bool) -> None:
         """Report the lag of the outbox and of each consumer group, even while the broker is down."""
         offsets = {
             ("", stream): self.last_published.get(stream, 0) for stream in self.groups_by_stream
@@ -262,7 +262,8 @@ class StreamReconciler:
         if (uptime_seconds := self._clock.monotonic() - self._started_at) < STARTUP_SECONDS:
             lags = {group: min(seconds, uptime_seconds) for group, seconds in lags.items()}
         for group, seconds in lags.items():
-            lag_registry.report_lag(f"consumer {group}" if group else "outbox", seconds, self._clock)
+            queued = [info.queue_lags.get(group, 0) for info in infos.values()]
+            lag_registry.report_lag(f"consumer {group}" if group else "outbox", max([seconds, *queued]), self._clock)
 
     async def _load_stream_states(self, infos: Mapping[str, BrokerStreamInfo]) -> Mapping[str, OutboxStreamState]:
         last_numbers = {stream: infos[stream].last if stream in infos else 0 for stream in self.groups_by_stream}

@@ -3,7 +3,7 @@
 An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 7.
 
 Every key has one writer, so that each service can have a Redis user with its own keys. The publisher writes the stream
-and its metadata, and each consumer group writes its offset and its verification request. See ADR 7.
+and its metadata, and each consumer group writes its offset, its verification request and its lag. See ADR 7.
 """
 
 import hashlib
@@ -43,7 +43,9 @@ PROBE_TOPIC = "_probe"
 WRITER_FIELD, EPOCH_FIELD, SHIFT_UPTO_FIELD, SHIFT_BY_FIELD = "writer", "epoch", "shift_upto", "shift_by"
 TRIMMED_FIELD, TRIMMED_EVENT_FIELD, VERIFIED_PREFIX = "trimmed", "trimmed_event", "verified:"
 # The endings of a group's keys. Their values are `EPOCH:VALUE`, so a reset invalidates them without writing to them.
-GROUP_KEYS = OFFSET_KEY, REQUEST_KEY = "offset", "request"
+GROUP_KEYS = OFFSET_KEY, REQUEST_KEY, LAG_KEY = "offset", "request", "lag"
+# A reported lag expires unless it is repeated.
+LAG_TTL_SECONDS = 30
 _ATTRIBUTES = (b"id", b"type", b"subject", b"time", b"traceparent")
 
 # Appends the events only if the stream ends at the expected number, and returns the stream's last number. Redis keeps
@@ -269,6 +271,10 @@ class RedisStreamsBroker:
         metadata = await self._report(group, OFFSET_KEY, offsets)
         return {stream: _to_number(fields.get(TRIMMED_FIELD)) for stream, fields in metadata.items()}
 
+    async def report_queue_lag(self, group: str, streams: Collection[str], seconds: float) -> None:
+        """Tell the publishers of streams for how long events have waited since a consumer group read them."""
+        await self._report(group, LAG_KEY, dict.fromkeys(streams, round(seconds)), LAG_TTL_SECONDS)
+
     async def find_shift(self, stream: str) -> NumberShift:
         """Return the newest shift of a Redis stream's numbers."""
         fields = (await self._read_metadata([stream]))[stream]
@@ -286,12 +292,15 @@ class RedisStreamsBroker:
     def _group_key(self, group: str, stream: str, name: str) -> str:
         return f"{self._group_prefix}{group}:{stream}:{name}"
 
-    async def _report(self, group: str, name: str, values: Mapping[str, object]) -> Mapping[str, Mapping[str, str]]:
+    async def _report(
+        self, group: str, name: str, values: Mapping[str, object], ttl_seconds: int | None = None
+    ) -> Mapping[str, Mapping[str, str]]:
         """Write one of a group's keys for the current epoch of each stream, and return the streams' metadata."""
         metadata = await self._read_metadata(values)
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, value in values.items():
-                pipeline.set(self._group_key(group, stream, name), f"{metadata[stream].get(EPOCH_FIELD, '')}:{value}")
+                epoch = metadata[stream].get(EPOCH_FIELD, "")
+                pipeline.set(self._group_key(group, stream, name), f"{epoch}:{value}", ex=ttl_seconds)
             await pipeline.execute()
         return metadata
 
@@ -363,6 +372,7 @@ def _to_stream_info(
         count=info["length"] - (last_fields is not None and b"id" not in last_fields),
         last_event_id=trimmed_id if trimmed_number == str(last) else _decode((last_fields or {}).get(b"id", b"")),
         group_offsets={group: _to_number(value) for (group, name), value in current.items() if name == OFFSET_KEY},
+        queue_lags={group: _to_number(value) for (group, name), value in current.items() if name == LAG_KEY},
         verification_requests={
             group: value
             for (group, name), value in current.items()

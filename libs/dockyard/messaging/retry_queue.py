@@ -20,6 +20,7 @@ from dockyard.messaging.tracing import process_spans
 
 RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=0.1, delay_seconds_max=5.0)
 GROUP_SIZE_MAX = 100
+KIND_PREFIX = "event:"
 _ATTRIBUTES = ("id", "type", "source", "time", "stream", "number")
 
 # Applies the deliveries in a unit of work, and writes what it has buffered. The caller commits.
@@ -38,7 +39,7 @@ class RetryQueue:
     """
 
     def __init__(self, context: FrameworkContext, group: str, apply: MessageHandler, *, is_grouped: bool) -> None:
-        self.kind = f"event:{group}"
+        self.kind = KIND_PREFIX + group
         self._apply = apply
         self._jobs = context.get(JobQueue)
         executor = Executor(context, f"{group} (retry)", self._redeliver, group_commit=is_grouped, is_job=True)

@@ -8,7 +8,9 @@ from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.consumer import Consumer
 from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription
 from dockyard.messaging.outbox import Publisher
+from dockyard.messaging.queue_lag import QueueLag
 from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.retry_queue import KIND_PREFIX
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
 from dockyard.messaging.topics import Topic, published_streams, subscribed_streams, topic_of
 from dockyard.process.dependency_check import check_dependency
@@ -25,6 +27,7 @@ class ServiceMessaging:
         self.published: list[Topic] = []
         self.subscriptions: dict[Topic, list[Subscription]] = {}
         self.external: dict[str, ExternalSubscription] = {}
+        self.broker: RedisStreamsBroker | None = None
 
     def add_published(self, topic: Topic) -> None:
         """Declare a topic that the service publishes to. Raises `ValueError` if the topic does not allow it."""
@@ -79,7 +82,8 @@ class ServiceMessaging:
             for topic in self.subscriptions
             for stream in subscribed_streams(topic)
         }
-        broker = await _open_broker(context, {**read, **published_streams(self._service, self.published)})
+        published = published_streams(self._service, self.published)
+        self.broker = broker = await _open_broker(context, {**read, **published})
         context.get(Publisher).start(self.published, broker)
         if broker is None:
             return
@@ -100,6 +104,10 @@ class ServiceMessaging:
                 external=external,
             )
             context.add_task(consumer.run)
+        queues = {KIND_PREFIX + topic.consumer_group(self._service): topic for topic in self.subscriptions}
+        queues |= {queue: item.selector.topic for queue, item in self.external.items()}
+        if queues:
+            context.add_task(partial(context.get(QueueLag).run, broker, queues))
 
 
 def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:

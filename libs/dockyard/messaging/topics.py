@@ -37,7 +37,7 @@ class Topic:
             listed waits for a release that lists it, and becomes a dead letter after ten minutes.
         publishers: The names of the services that may publish to the topic, or a mapping from each name to the event
             types that this service may publish. Subscribers ignore an event from any other publisher, so release them
-            before a type gets a new one. A choreography needs the mapping if there are several publishers.
+            before a type gets a new one.
         subscribers: The names of the services that consume the topic. If there are none, events are purged as soon as
             they have been published.
 
@@ -62,6 +62,7 @@ class Topic:
         self.events = tuple(events)
         self.publishers = tuple(publishers)
         self.subscribers = tuple(subscribers)
+        self.is_choreographed = False
         self._codecs: dict[type, Codec[Any]] = {event_type: codec_for(event_type) for event_type in events}
         if len({codec.name for codec in self._codecs.values()}) < len(self.events):
             raise ValueError(f"topic {name!r} has two event types with the same name; rename one")
@@ -98,12 +99,12 @@ class Topic:
                 "add the type to its entry in `publishers`"
             )
 
-    def require_types_by_publisher(self) -> None:
-        """Raise `ValueError` if the topic has several publishers, and each of them may publish every event type."""
-        if len(self.publishers) > 1 and not self._types_by_publisher:
+    def refuse_if_choreographed(self) -> None:
+        """Raise `ValueError` for a choreography's topic, whose events a plain handler could repeat or forge."""
+        if self.is_choreographed:
             raise ValueError(
-                f"the publishers of topic {self.name!r} could forge each other's events in a choreography; "
-                f"list the types of each, as in `publishers={{{self.publishers[0]!r}: [EventType, ...], ...}}`"
+                f"only `service.join` and `service.track` may use the topic of the choreography {self.name}; to tell"
+                " others of a step or an outcome, publish to another topic from its action or from a tracker's hook"
             )
 
     def consumer_group(self, subscriber: str) -> str:

@@ -50,7 +50,7 @@ class ActionCommand:
         trace_context: The trace context in which the handler runs.
         variables: The caller's context variables, of which the handler gets a copy.
         is_saga_step: True if a retry gets the first attempt's result even if its request differs.
-        is_choreographed: True if a choreography's rule has sent the command.
+        is_choreographed: True if a choreography has sent the command.
         action_succeeded: For a compensation, true if the coordinator knows that its action succeeded.
         may_fail: True if the saga accepts a rejection of this action, so that any refusal is stored as one.
         client_key: The client's idempotency key, if the service's own API runs the action.

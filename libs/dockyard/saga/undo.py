@@ -244,10 +244,10 @@ def check_undo_steps(plans: Sequence[SagaPlan], choreographed: Iterable[Action[A
             names |= {action.name} if (action.participant, action.name) in plain else set()
             if not any(wanted.step in {"", name} for name in names):
                 raise InvalidSagaDefinitionError(
-                    f"saga {plan.name} undoes {wanted.step or action.name}, but no saga or choreography that is passed"
-                    f" to `service.coordinator` has such a step; those that call {action.participant}.{action.name}:"
+                    f"saga {plan.name} undoes {wanted.step or action.name}, but no saga of `service.coordinator` or"
+                    f" earlier `service.track` has such a step; those that call {action.participant}.{action.name}:"
                     f" {', '.join(sorted(names)) or 'none'}. If a release has removed the step, keep the `undo` for"
-                    " earlier transactions, and raise the `version` of the step's saga, or keep its `TrackedStep`"
+                    " earlier transactions, and raise the `version` of the step's saga, or keep its choreography"
                 )
 
 

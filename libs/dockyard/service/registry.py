@@ -1,7 +1,7 @@
 """The framework's side of a `Service`: what has been declared, and how it is checked and opened at startup."""
 
 import inspect
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import cached_property, partial
 from pathlib import Path
@@ -13,6 +13,8 @@ from dockyard.admin.audit_trail import read_trail_message, trail_router
 from dockyard.admin.choreographies import ChoreographySource
 from dockyard.admin.http_api import transaction_router
 from dockyard.admin.types import DistributedTransactionSource
+from dockyard.choreography.declarations import Choreography, ChoreographyStep
+from dockyard.choreography.reactions import Reaction
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.clock import Clock, SystemClock
 from dockyard.commands.command_handler import CommandHandler
@@ -23,11 +25,13 @@ from dockyard.erasure.contract import erase_action
 from dockyard.erasure.eraser import ErasureFunction, StoredTypes
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
-from dockyard.eventsourcing.aggregate import Aggregate, definition_of
+from dockyard.eventsourcing.aggregate import Aggregate, definition_of, find_aggregates
 from dockyard.eventsourcing.repository import Repository
 from dockyard.messaging.dead_letters import dead_letter_router
 from dockyard.messaging.service_messaging import ServiceMessaging
+from dockyard.messaging.subscriptions import Subscription
 from dockyard.messaging.topics import Topic
+from dockyard.participant.action import Action
 from dockyard.participant.external.resolution import resolution_router
 from dockyard.participant.registered_actions import RegisteredAction
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, create_servicer
@@ -35,12 +39,13 @@ from dockyard.personal_data import marked_fields, refuse_personal_data
 from dockyard.process.failpoints import declare_failpoints
 from dockyard.saga.builder import Saga
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.coordinator import Coordinator, compile_sagas, open_coordinator
+from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_sagas, open_coordinator
 from dockyard.saga.external_step_action import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.apis import DeclaredServicer, ServiceApis
 from dockyard.service.fault_routes import load_time_offset
 from dockyard.service.serve import ServiceComponents, ServiceDefinition
+from dockyard.service.stored_names import StoredName, register_names
 from dockyard.settings import ServiceSettings
 from dockyard.timers.http_api import timer_router
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
@@ -86,6 +91,8 @@ class ServiceRegistry(Generic[S]):
         actions: The implemented actions, by name.
         commands: The commands.
         sagas: The versions and variants of the sagas that the service coordinates.
+        trackers: The choreographies that the service starts.
+        stored_names: The names of the commands, schedules, projections and tracked choreographies.
         repositories: The read access to aggregates, by their class.
         imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
         erasure_function: The application's part of an erasure, if it has one.
@@ -109,10 +116,13 @@ class ServiceRegistry(Generic[S]):
         self.actions: dict[str, RegisteredAction[Any, Any]] = {}
         self.commands: list[CommandHandler[Any, Any]] = []
         self.sagas: list[CompiledSaga] = []
+        self.trackers: list[ChoreographyTracker] = []
+        self.stored_names: list[StoredName] = []
         self.repositories: dict[type[Aggregate], Repository[Any]] = {}
         self.imported_types: dict[str, type] = {}
         self.erasure_function: ErasureFunction | None = None
         self._resources: list[Resource[Any]] = []
+        self._joined: list[tuple[Choreography, ChoreographyStep]] = []
         self._handler_names: set[str] = set()
         self._context: FrameworkContext | None = None
         self.add_resource(self.messaging.start)
@@ -141,10 +151,12 @@ class ServiceRegistry(Generic[S]):
         """Check the declarations and the schema, and open the resources in order. They are closed on exit."""
         if self._context is not None:
             raise RuntimeError(f"the service {self.name} is already running in this process")
+        self._complete_choreographies()
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
                 self.check_personal_data()
                 await self._check_schema()
+                await register_names(self.context.database, [*self.stored_names, *self._list_class_names()])
                 await load_time_offset(self.context)
                 for resource in self._resources:
                     await resource.open(self.context)
@@ -152,6 +164,12 @@ class ServiceRegistry(Generic[S]):
                 yield self.context
         finally:
             self._context = None
+
+    def _list_class_names(self) -> Iterator[StoredName]:
+        yield from (StoredName("event", name) for name in self.list_stored_types().messages)
+        for aggregate in map(definition_of, find_aggregates()):
+            yield StoredName("aggregate", aggregate.name)
+            yield from (StoredName("stored event", f"{aggregate.name}:{event}") for event in aggregate.events.versions)
 
     async def _check_schema(self) -> None:
         from dockyard.db import schema  # noqa: PLC0415  (loads Alembic)
@@ -203,23 +221,61 @@ class ServiceRegistry(Generic[S]):
         self.add_resource(registered.start)
         return registered
 
-    def add_coordinator(
-        self,
-        sagas: Sequence[Saga[Any]],
-        choreographies: Sequence[ChoreographyTracker],
-        transactions: DistributedTransactionSource | None,
-    ) -> Coordinator:
+    def add_reaction(self, reaction: Reaction) -> None:
+        """Register a step of a choreography. See `Service.join`."""
+        choreography, action = reaction.choreography, reaction.step.action.name
+        if (choreography, reaction.step) in self._joined:
+            raise ValueError(f"{action} has already joined the choreography {choreography.name}")
+        self._joined.append((choreography, reaction.step))
+
+        def list_handlers() -> list[tuple[str, bool]]:
+            return [(action, action in self.actions and self.actions[action].options.group_commit)]
+
+        topic = choreography.topic
+        self.messaging.add_published(topic)
+        self.messaging.add_subscription(Subscription(topic, reaction.triggers, reaction.handle, None, list_handlers))
+        self.add_resource(lambda context: reaction.start(context, self.actions))
+
+    def add_tracker(self, tracker: ChoreographyTracker, *, group_commit: bool) -> None:
+        """Register a choreography that this service starts. See `Service.track`."""
+        if any(tracker.kind == other.kind or tracker.choreography is other.choreography for other in self.trackers):
+            raise ValueError(f"{self.name} already tracks the choreography {tracker.kind}")
+        self.trackers.append(tracker)
+        self.stored_names.append(StoredName("choreography", f"{tracker.kind} ({tracker.choreography.signature})"))
+        topic, handlers = tracker.choreography.topic, [(f"the tracker of {tracker.kind}", group_commit)]
+        events = [event for step in tracker.choreography.steps for event in step.events]
+        self.messaging.add_published(topic)
+        self.messaging.add_subscription(Subscription(topic, events, tracker.handle, None, lambda: handlers))
+        self.add_resource(lambda context: tracker.open(context, self.messaging.broker))
+
+    def _complete_choreographies(self) -> None:
+        """Check that the service has joined with all of its steps, and give its trackers the coordinator's APIs."""
+        tracked = [tracker.choreography for tracker in self.trackers]
+        for choreography in (*tracked, *(choreography for choreography, _ in self._joined)):
+            for step in choreography.steps:
+                if step.action.participant == self.name and (choreography, step) not in self._joined:
+                    raise StartupError(f"pass {step.action} and the choreography {choreography.name} to `service.join`")
+        if self.trackers and not self._has_coordinator():
+            self.add_coordinator((), None)
+
+    def _has_coordinator(self) -> bool:
+        return any(servicer.name == COORDINATOR_SERVICE for servicer in self.apis.servicers)
+
+    def _list_tracked_actions(self) -> list[Action[Any, Any]]:
+        return [step.action for tracker in self.trackers for step in tracker.choreography.steps]
+
+    def add_coordinator(self, sagas: Sequence[Saga[Any]], own: DistributedTransactionSource | None) -> Coordinator:
         """Register the sagas with their external steps, the admin API and the API for participants."""
-        if any(servicer.name == COORDINATOR_SERVICE for servicer in self.apis.servicers):
+        if self._has_coordinator():
             raise ValueError(f"the service {self.name} already has a coordinator; pass all sagas at once")
-        choreographed = [step.action for tracker in choreographies for step in tracker.steps]
-        compiled = compile_sagas(self.name, sagas, choreographed)
-        for tracker in choreographies:
-            self.add_resource(tracker.open)
-        if choreographies:
-            transactions = ChoreographySource(lambda: self.context, choreographies, transactions)
-        participants = [action.participant for action in choreographed]
-        running = self.add_resource(lambda context: open_coordinator(context, compiled, transactions, participants))
+        compiled = compile_sagas(self.name, sagas, self._list_tracked_actions())
+
+        async def coordinator(context: FrameworkContext) -> RunningCoordinator:
+            source = ChoreographySource(context, self.trackers, own) if self.trackers else own
+            participants = [action.participant for action in self._list_tracked_actions()]
+            return await open_coordinator(context, compiled, source, participants)
+
+        running = self.add_resource(coordinator)
         for step in list_external_steps(compiled.values()):
             step_action = ExternalStepAction(lambda: self.context, lambda: running().runtime, step)
             self.reserve_name(step_action.action.name)
@@ -245,12 +301,12 @@ class ServiceRegistry(Generic[S]):
 
     @property
     def published_topics(self) -> Sequence[Topic]:
-        """The topics that the service has declared with `publishes` or in its choreography rules."""
+        """The topics that the service has declared with `publishes` or for a choreography."""
         return tuple(self.messaging.published)
 
     @property
     def subscribed_events(self) -> Mapping[Topic, Sequence[type]]:
-        """The event types for which the service has a handler or a choreography rule, by topic."""
+        """The event types for which the service has a handler, by topic."""
         return {topic: self.messaging.list_event_types(topic) for topic in self.messaging.subscriptions}
 
     def list_stored_types(self) -> StoredTypes:

@@ -13,8 +13,8 @@ from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.admin.types import DistributedTransactionSource
-from dockyard.choreography.declarations import Rule, get_publications
-from dockyard.choreography.reactions import RuleRunner
+from dockyard.choreography.declarations import Choreography
+from dockyard.choreography.reactions import Reaction
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.clock import Clock, SystemClock
 from dockyard.commands.command_handler import CommandHandler
@@ -25,8 +25,8 @@ from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.erasure.contract import ErasureRequest, ErasureResult, erase_action
 from dockyard.erasure.eraser import Eraser, ErasureFunction, erasure_failpoints
 from dockyard.erasure.older_data import restart_saga_search
-from dockyard.errors import StartupError
-from dockyard.eventsourcing.aggregate import Aggregate
+from dockyard.errors import PendingError, StartupError
+from dockyard.eventsourcing.aggregate import Aggregate, checking_aggregates
 from dockyard.eventsourcing.history_api import history_router
 from dockyard.eventsourcing.projection import Applier, Projection, for_each_batch, for_each_event
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
@@ -61,6 +61,7 @@ from dockyard.service import embedding
 from dockyard.service.apis import DeclaredServicer, ServiceApis
 from dockyard.service.registry import Resource, ServiceRegistry
 from dockyard.service.serve import exit_if_run_directly, migrate_service, open_task_group
+from dockyard.service.stored_names import StoredName
 from dockyard.settings import ServiceSettings
 from dockyard.timers.schedules import Schedule, ScheduleHandler
 from dockyard.transaction import Transaction
@@ -95,7 +96,6 @@ class Service(Generic[S]):
         app: The public FastAPI application. A `DockyardError` becomes a problem details response (RFC 9457).
         admin_app: The FastAPI application for operators, which is served on its own port.
         settings_class: `settings`, with the prefix of this service's variables.
-        choreography_rules: The rules that were passed to `choreography`, for `validate_rules`.
         registry: What has been declared, for the framework and its tools.
     """
 
@@ -124,7 +124,6 @@ class Service(Generic[S]):
         self.registry = ServiceRegistry(name, self.settings_class, migrations, metadata, apis, is_embedded=embedded)
         self.app: FastAPI = apis.app
         self.admin_app: FastAPI = apis.admin_app
-        self.choreography_rules: Sequence[Rule] = ()
 
     @property
     def context(self) -> ServiceContext:
@@ -159,7 +158,7 @@ class Service(Generic[S]):
         refuse_inside_transaction("open `service.transaction()`", "use that transaction's `tx` instead")
         context = self.registry.context
         async with open_unit(context) if session is None else join_session(context, session) as unit:
-            with unit.connection.guard.inside():
+            with unit.connection.guard.inside(), checking_aggregates():
                 yield Transaction(unit)
 
     @asynccontextmanager
@@ -343,6 +342,7 @@ class Service(Generic[S]):
                 reject_concurrent=reject_concurrent,
             )
             self.registry.reserve_name(command.name)
+            self.registry.stored_names.append(StoredName("command", command.name, is_explicit=bool(name)))
             self.registry.commands.append(command)
             self.registry.add_resource(command.start)
             return command
@@ -371,17 +371,13 @@ class Service(Generic[S]):
         def register(handler: ScheduleHandler) -> ScheduleHandler:
             schedule = Schedule(handler, cron, timezone, name, timeout_seconds)
             self.registry.reserve_name(schedule.name)
+            self.registry.stored_names.append(StoredName("schedule", schedule.name, is_explicit=bool(name)))
             self.registry.add_resource(schedule.start)
             return handler
 
         return register
 
-    def coordinator(
-        self,
-        *sagas: Saga[Any],
-        choreographies: Sequence[ChoreographyTracker] = (),
-        transactions: DistributedTransactionSource | None = None,
-    ) -> Coordinator:
+    def coordinator(self, *sagas: Saga[Any], transactions: DistributedTransactionSource | None = None) -> Coordinator:
         """Run sagas on this service, and return the object that starts, aborts and awaits them.
 
         This adds the scheduler, its lease and the takeover of failed replicas' sagas, the responses to participants
@@ -391,13 +387,12 @@ class Service(Generic[S]):
         Args:
             *sagas: Every saga and variant, including older versions that may still have unfinished instances. The
                 service refuses to start if such a version is missing, or has other steps than its instances.
-            choreographies: The choreographies that this service starts and tracks. It then needs no saga.
             transactions: Adds other distributed transactions that have no saga to the admin API.
 
         Raises:
             ValueError: If a saga's declaration is invalid.
         """
-        return self.registry.add_coordinator(sagas, choreographies, transactions)
+        return self.registry.add_coordinator(sagas, transactions)
 
     def publishes(self, *topics: Topic) -> None:
         """Declare the topics that handlers pass to `Transaction.publish`, and run the outbox relay for them.
@@ -415,7 +410,6 @@ class Service(Generic[S]):
         *more_types: type,
         when: Callable[[Any], bool] | None = None,
         timeout_seconds: float | None = None,
-        tracker: ChoreographyTracker | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
         """Declare a handler, `async def handle(tx, event)`, for some of a topic's event types.
 
@@ -430,17 +424,15 @@ class Service(Generic[S]):
             *more_types: Further types for the same handler.
             when: A filter. An event for which it returns False is skipped without a database transaction.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
-            tracker: The tracker that records the events. The handler then gets only those of its choreographies.
 
         Raises:
-            ValueError: If the topic does not declare an event type, or this service as a subscriber. With a tracker,
-                also if the topic lets another service publish a step's event.
+            ValueError: If the topic does not declare an event type, or this service as a subscriber.
         """
+        topic.refuse_if_choreographed()
 
         def register(handler: HandlerT) -> HandlerT:
             invoke = invoke_per_event(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), False)]
-            invoke = tracker.follow(topic, types, invoke) if tracker else invoke
             self.registry.messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
             return handler
 
@@ -453,7 +445,6 @@ class Service(Generic[S]):
         *more_types: type,
         when: Callable[[Any], bool] | None = None,
         timeout_seconds: float | None = None,
-        tracker: ChoreographyTracker | None = None,
     ) -> Callable[[BatchHandlerT], BatchHandlerT]:
         """Like `subscribe`, but pass the events that arrive together at once, so that one statement handles them.
 
@@ -462,11 +453,11 @@ class Service(Generic[S]):
         If the service also has a `subscribe` handler for the topic, each batch has one event, and the service logs a
         warning when it starts.
         """
+        topic.refuse_if_choreographed()
 
         def register(handler: BatchHandlerT) -> BatchHandlerT:
             invoke = invoke_per_batch(handler, timeout_seconds)
             types, handlers = (event_type, *more_types), [(name_of(handler), True)]
-            invoke = tracker.follow(topic, types, invoke) if tracker else invoke
             self.registry.messaging.add_subscription(Subscription(topic, types, invoke, when, lambda: handlers))
             return handler
 
@@ -506,6 +497,7 @@ class Service(Generic[S]):
             TypeError: If the handler is not async, or has other parameters.
             ValueError: If the name is invalid or taken, or as in `subscribe`.
         """
+        topic.refuse_if_choreographed()
 
         def register(handler: ExternalHandlerT) -> ExternalHandlerT:
             selector = EventSelector(topic, (event_type, *more_types), when)
@@ -534,15 +526,15 @@ class Service(Generic[S]):
     ) -> Callable[[ProjectionHandler], Projection]:
         """Declare a read model (CQRS): `async def handler(session: AsyncSession, event: RecordedEvent) -> None`.
 
-        The handler gets the events in the order in which they were stored. Its writes commit together with the
+        The handler gets the events in the order in which they were recorded. Its writes commit together with the
         projection's checkpoint, so each event takes effect once. If it raises or times out, that aggregate's events are
         retried with backoff, and the other aggregates continue. See `dockyard.eventsourcing` for an example.
 
         Args:
             of: The aggregate class, or classes, whose events the handler gets.
             tables: All SQLAlchemy models or tables that the handler writes. Only an erasure may write them too,
-                because a rebuild replaces them.
-            name: The name of the checkpoint. Defaults to the function's name. A new name starts from the first event.
+                because a rebuild replaces them. A rebuild is refused if the handler writes any other table.
+            name: The name of the checkpoint. Defaults to the function's name. A new name needs empty tables.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
         """
         return lambda handler: self._add_projection(name, of, tables, handler, for_each_event(handler, timeout_seconds))
@@ -568,36 +560,76 @@ class Service(Generic[S]):
     ) -> Projection:
         projection = Projection(name or name_of(handler), of, tables, handler, applier, lambda: self.registry.context)
         self.registry.projection_admin.add(projection)
+        self.registry.stored_names.append(StoredName("projection", projection.name, is_explicit=bool(name)))
         self.registry.add_resource(projection.open)
         return projection
 
-    def choreography(self, rules: Sequence[Rule], *, coordinator: str = "") -> None:
-        """Take part in choreographed sagas: subscribe to the rules' events, run their actions and publish the outcomes.
+    def join(
+        self,
+        choreography: Choreography,
+        action: Action[RequestT, ResultT],
+        *,
+        request: Callable[[Any], RequestT] | None = None,
+        completed: Callable[[Transaction, Any, ResultT], object] | None = None,
+        pending: Callable[[Transaction, Any, PendingError], object] | None = None,
+        expires_after: Callable[[Any], float | None] | None = None,
+    ) -> None:
+        """Take part in a choreography: run or compensate an action on its neighbours' events, and publish the outcome.
 
-        See `dockyard.choreography`. Call this once, with all of the service's rules.
+        If the compensation is rejected, its event becomes a dead letter. See `dockyard.choreography`.
 
         Args:
-            rules: `ActionRule` and `CompensationRule` objects for this service's actions.
-            coordinator: The peer that knows whether a distributed transaction has ended. The idempotency records of
-                ended ones are purged after the retention period. Without a coordinator, they are kept.
+            choreography: The contract that the services share.
+            action: The action of this service's step.
+            request: Converts the triggering event to the action's request, if their types differ. An invalid request
+                is a rejection.
+            completed: Builds the step's `completed` event from the transaction, the triggering event and the action's
+                result, if that event is not the result itself.
+            pending: Builds the step's `pending` event in the same way, from a `PendingError`.
+            expires_after: Returns for how many seconds after its publication an event may start the action, or None
+                for no limit. With the flow's timeout, a backlog is not first executed and then compensated.
 
         Raises:
-            ValueError: If an action belongs to another service, two rules have the same trigger, a topic does not
-                declare this service or each publisher's event types, or it already has rules.
+            ValueError: If the action is not a step of this service, has joined already, or needs one of the functions.
         """
-        if self.choreography_rules:
-            raise ValueError(f"{self.name} already has choreography rules; pass all rules at once")
-        runner = RuleRunner(self.name, rules, coordinator)
-        self.choreography_rules = tuple(rules)
-        for publish in (publish for rule in rules for publish in get_publications(rule)):
-            self.publishes(publish.topic)
-            publish.topic.check_publisher(self.name, publish.event_type)
-        for subscription in runner.create_subscriptions(self._has_group_commit):
-            self.registry.messaging.add_subscription(subscription)
-        self.registry.add_resource(lambda context: runner.start(context, self.registry.actions))
+        step = next((step for step in choreography.steps if step.action is action), None)
+        if step is None or action.participant != self.name:
+            raise ValueError(f"{action} is not a step of {self.name} in the choreography {choreography.name}")
+        reaction = Reaction(choreography, step, request, completed, pending, expires_after)
+        self.registry.add_reaction(reaction)
 
-    def _has_group_commit(self, action: str) -> bool:
-        return action in self.registry.actions and self.registry.actions[action].options.group_commit
+    def track(
+        self,
+        choreography: Choreography,
+        *,
+        timeout_seconds: float | Callable[[], float] = 30.0,
+        timeout_code: str = "choreography-timed-out",
+        kind: str = "",
+        describe: Callable[[Any], str] = lambda _: "",
+        group_commit: bool = False,
+    ) -> ChoreographyTracker:
+        """Return the object that starts a choreography's flows, aborts those that stall, and reports their outcomes.
+
+        Args:
+            choreography: A contract whose `starter` is this service. Its participants must be among the service's
+                peers, because timelines and operators' actions read their records.
+            timeout_seconds: How long each event of a flow may take, or a function that returns it. Defaults to 30. The
+                deadline waits while this service catches up with earlier events, or for a minute if it cannot.
+            timeout_code: The failure code of a flow that has missed that timeout.
+            kind: The stored name of the flows, which operators see. Defaults to the choreography's name.
+            describe: Returns the detail that the timeline shows for an event. By default there is none.
+            group_commit: Let the events that arrive together, and their hooks, share a transaction. See `action`.
+
+        Raises:
+            ValueError: If another service is the starter, or this one already tracks the choreography or its `kind`.
+        """
+        if choreography.starter != self.name:
+            raise ValueError(
+                f"only its starter, {choreography.starter}, can track the choreography {choreography.name}"
+            )
+        tracker = ChoreographyTracker(choreography, kind or choreography.name, timeout_seconds, timeout_code, describe)
+        self.registry.add_tracker(tracker, group_commit=group_commit)
+        return tracker
 
     def http_client(self, peer: str, **options: Any) -> "Resource[httpx.AsyncClient]":
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.

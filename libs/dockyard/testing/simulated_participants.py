@@ -11,6 +11,7 @@ import pytest
 
 from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import DockyardError, InDoubtError, PendingError, RejectedError, UnavailableError
+from dockyard.eventsourcing.aggregate import checking_aggregates
 from dockyard.handlers.signatures import name_of
 from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import is_final_refusal
@@ -133,7 +134,7 @@ class ScriptedParticipants:
         self._count(step, name)
         tx = SimulatedTransaction(self.store.copy(), self._clock, run.id, step and step_key(step, run.saga_id), name)
         guard = TransactionGuard()
-        with _failing_on_bugs(name), guard.inside():
+        with _failing_on_bugs(name), guard.inside(), checking_aggregates():
             result = await function(tx)
         guard.has_ended = True
         self.store = tx.store

@@ -10,7 +10,7 @@ import pytest
 
 from dockyard.clock import IdGenerator
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.eventsourcing.aggregate import Aggregate, take_pending
+from dockyard.eventsourcing.aggregate import Aggregate, take_pending, watch
 from dockyard.eventsourcing.tracking import check_new, check_version
 from dockyard.messaging.event_envelopes import check_key
 from dockyard.messaging.outbox import encode_event
@@ -140,6 +140,7 @@ class SimulatedTransaction(Transaction):
         """Keep a new aggregate."""
         check_new(aggregate, self.store.aggregates)
         self.store.aggregates[type(aggregate), aggregate.id] = aggregate
+        watch(aggregate)
 
     async def load(self, cls: type[A], aggregate_id: str, *, expected_version: int | None = None) -> A:
         """Return an aggregate. A missing one fails the test, because a saga would only retry."""
@@ -149,6 +150,7 @@ class SimulatedTransaction(Transaction):
                 f" `aggregates=[{cls.__name__}.replay({aggregate_id!r}, events)]`, and choose the id with `saga_id`"
             )
         check_version(self.store.aggregates[cls, aggregate_id], expected_version)
+        watch(self.store.aggregates[cls, aggregate_id])
         return cast("A", self.store.aggregates[cls, aggregate_id])
 
     def after_commit(self, callback: Callable[[], object]) -> None:

@@ -21,6 +21,10 @@ from dockyard.timers.scheduler import KIND_PREFIX, Scheduler, TimerCommand
 from dockyard.transaction import Transaction
 
 RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=1.0, delay_seconds_max=30.0)
+POSTPONEMENT_SECONDS = 1.0
+
+# Takes the key of a timer that is due, outside any transaction, and returns True to postpone it.
+WaitCheck = Callable[[str], Awaitable[bool]]
 
 log = get_logger(__name__)
 
@@ -34,7 +38,7 @@ class Firing(NamedTuple):
     finish: JobReplacement
 
 
-def declare_timers(context: FrameworkContext, command: TimerCommand[Any]) -> None:
+def declare_timers(context: FrameworkContext, command: TimerCommand[Any], must_wait: WaitCheck | None = None) -> None:
     """Accept and fire the timers of a command. Call this at startup."""
 
     def prepare(timer: Job) -> Firing:
@@ -42,7 +46,7 @@ def declare_timers(context: FrameworkContext, command: TimerCommand[Any]) -> Non
         return Firing(command.function, request, timer.key, JobReplacement(timer.kind, timer.key, finishes=timer))
 
     context.get(Scheduler).commands[command.name] = command
-    declare_firing(context, KIND_PREFIX + command.name, command.timeout_seconds, prepare)
+    declare_firing(context, KIND_PREFIX + command.name, command.timeout_seconds, prepare, must_wait=must_wait)
 
 
 def declare_firing(
@@ -51,6 +55,7 @@ def declare_firing(
     timeout_seconds: float | None,
     prepare: Callable[[Job], Firing],
     ensure_job: Callable[[], Awaitable[None]] | None = None,
+    must_wait: WaitCheck | None = None,
 ) -> None:
     """Declare a kind of job that calls a handler in a transaction. A rejection finishes the job without an effect."""
     category, _, name = kind.partition(":")
@@ -73,8 +78,11 @@ def declare_firing(
 
     executor = Executor(context, f"{name} ({category})", run_handler, is_job=True)
 
-    async def fire(job: Job) -> None:
+    async def fire(job: Job) -> float | None:
+        if must_wait and await must_wait(job.key):
+            return POSTPONEMENT_SECONDS
         with use_context(restore_context(job.traceparent)), child_span(f"{category} {name}"):
             await executor.submit(job)
+        return None
 
     context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY, ensure_job=ensure_job))

@@ -108,6 +108,9 @@ REMOVAL_REMEDIES = {
     "stored event": (
         "keep its class in the aggregate's `events`; if you renamed the class, keep the old name with `@event(NAME)`"
     ),
+    "schedule": "if you renamed it, keep the old name with `name=`, or a due time may run twice or never",
+    "projection": "if you renamed it, keep the old name with `name=`, under which its position is stored",
+    "choreography": "keep its steps and events until its flows have ended, and declare the new one beside it",
     "topic": "keep it under this name until no release publishes to it, and its subscribers have no lag",
     "event": "keep the type under this name until no release publishes it, and the subscribers have no lag",
     "publisher": "keep it in `publishers` until the subscribers have no lag, or they never read its last events",
@@ -133,6 +136,9 @@ def find_changes(old: SystemContracts, new: SystemContracts) -> list[CheckFindin
         findings += _compare_names(
             prefix, "external subscriber", before.external_subscribers, after.external_subscribers
         )
+        findings += _compare_names(prefix, "schedule", before.schedules, after.schedules)
+        findings += _compare_names(prefix, "projection", before.projections, after.projections)
+        findings += _compare_names(prefix, "choreography", before.choreographies, after.choreographies)
     return [*findings, *_compare_each("", "topic", old.topics, new.topics, _compare_topic)]
 
 

@@ -123,6 +123,7 @@ class ServiceContracts(_Record, frozen=True):
         aggregates: Each aggregate's events, by stored name. Its snapshots are no contract, because a release ignores
             those that have other fields.
         external_subscribers: The name of each external subscriber's queue.
+        choreographies: Each choreography that the service tracks, with its steps and events in order.
     """
 
     actions: dict[str, ActionContract] = {}
@@ -131,6 +132,9 @@ class ServiceContracts(_Record, frozen=True):
     sagas: dict[str, SagaContract] = {}
     aggregates: dict[str, dict[str, StoredEventContract]] = {}
     external_subscribers: tuple[str, ...] = ()
+    schedules: tuple[str, ...] = ()
+    projections: tuple[str, ...] = ()
+    choreographies: tuple[str, ...] = ()
 
 
 class SystemContracts(_Record, frozen=True):

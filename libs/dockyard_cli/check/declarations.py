@@ -20,18 +20,10 @@ from dockyard_cli.check.contracts import (
 from dockyard_cli.check.shapes import describe_type
 
 
-def find_aggregates(base: type[Aggregate] = Aggregate) -> Iterator[type[Aggregate]]:
-    """Yield every aggregate class that this process has imported. A service need not declare the ones that it loads."""
-    for cls in base.__subclasses__():
-        if definition_of(cls).events.versions:
-            yield cls
-        yield from find_aggregates(cls)
-
-
 def describe_contracts(
     service: Service[Any], aggregates: Iterable[type[Aggregate]], system_services: Collection[str]
 ) -> ServiceContracts:
-    """Describe a service's actions, commands, sagas, aggregates and external subscribers."""
+    """Describe a service's actions, commands, sagas and aggregates, and the other names that it stores."""
     return ServiceContracts(
         actions={
             registered.action.name: ActionContract(
@@ -50,7 +42,14 @@ def describe_contracts(
         },
         aggregates={definition_of(cls).name: _describe_aggregate(cls) for cls in aggregates},
         external_subscribers=tuple(sorted(service.registry.messaging.external)),
+        schedules=_list_names(service, "schedule"),
+        projections=_list_names(service, "projection"),
+        choreographies=_list_names(service, "choreography"),
     )
+
+
+def _list_names(service: Service[Any], kind: str) -> tuple[str, ...]:
+    return tuple(sorted(item.name for item in service.registry.stored_names if item.kind == kind))
 
 
 def describe_topics(service: Service[Any]) -> dict[str, TopicContract]:

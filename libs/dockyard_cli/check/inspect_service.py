@@ -11,8 +11,9 @@ from sqlalchemy import Column, Table
 from dockyard import Service
 from dockyard.db.schema import find_schema_differences, require_migrations
 from dockyard.errors import StartupError
+from dockyard.eventsourcing.aggregate import find_aggregates
 from dockyard_cli.check.compatibility import CheckFinding
-from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
+from dockyard_cli.check.declarations import describe_contracts, describe_topics
 from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
 from dockyard_cli.check.shapes import UnresolvedAnnotationError
 from dockyard_cli.local.run_migrations import describe_error

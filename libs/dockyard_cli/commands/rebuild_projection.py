@@ -23,7 +23,7 @@ RETRY_DELAY_SECONDS = 0.25
 
 
 def register(app: typer.Typer) -> None:
-    app.command(name="rebuild-projection", epilog=exit_codes_help("not finished, or another rebuild is running"))(
+    app.command(name="rebuild-projection", epilog=exit_codes_help("not finished, refused, or another is running"))(
         rebuild_projection
     )
 
@@ -31,6 +31,7 @@ def register(app: typer.Typer) -> None:
 def rebuild_projection(
     home: HomeOption,
     name: Annotated[str, typer.Argument(help="Name of the projection. Omit it if there is only one.")] = "",
+    force: Annotated[bool, typer.Option("--force", help="Replace the read model even with an incomplete one.")] = False,
     key: IdempotencyKeyOption = "",
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
@@ -41,7 +42,8 @@ def rebuild_projection(
     """
     api, name = _find_projection(home, url, name)
     clock, started_at = SystemClock(), SystemClock().monotonic()
-    for progress in _poll_rebuild(api, name, idempotency_header(key)):
+    path = f"{PROJECTIONS_PATH}/{quote(name)}/rebuild" + ("?force=true" if force else "")
+    for progress in _poll_rebuild(api, path, idempotency_header(key)):
         if not progress["is_done"]:
             caught_up = progress["position"] >= progress["newest"]
             suffix = "; waiting for queries on the old read model to finish" if caught_up else ""
@@ -65,7 +67,7 @@ def _find_projection(home: Path, url: str, name: str) -> tuple[AdminApi, str]:
     return matches[0]
 
 
-def _poll_rebuild(api: AdminApi, name: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+def _poll_rebuild(api: AdminApi, path: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Repeat the request to rebuild a read model until it is done, and yield each progress response.
 
     After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
@@ -74,7 +76,7 @@ def _poll_rebuild(api: AdminApi, name: str, header: Mapping[str, str]) -> Iterat
     deadline, is_done = clock.monotonic(), False
     while not is_done:
         try:
-            progress = api.post(f"{PROJECTIONS_PATH}/{quote(name)}/rebuild", None, header, REQUEST_TIMEOUT_SECONDS)
+            progress = api.post(path, None, header, REQUEST_TIMEOUT_SECONDS)
         except (UnavailableError, ApiResponseError) as error:
             is_transient = isinstance(error, UnavailableError) or error.details["status"] == "503"
             if not is_transient or clock.monotonic() > deadline:

@@ -1,30 +1,27 @@
 """Tests of a tracked choreography in a service without sagas. tests/integration/order covers deadlines and repairs."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from datetime import timedelta
 from typing import Any
 
 import pytest
+from sqlalchemy.schema import CreateTable
 
-from dockyard import NotFoundError, Service, Topic
+from dockyard import NotFoundError
 from dockyard.audit.builtin_invariants import choreographies_finish, timers_fire
 from dockyard.audit.databases import open_databases
-from dockyard.choreography import ChoreographyTracker
 from dockyard.choreography.tracked_rows import CHOREOGRAPHY_BACKLOG
 from dockyard.jobs.queue import JobQueue
-from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.testing.deadlines import MOVES
 from examples.how_to.tracked_choreography import (
-    ROOMS,
-    STAYS,
+    STAY,
     RoomPending,
-    RoomReleased,
     RoomReserved,
     StayRequested,
-    follow_stay,
     request_stay,
     service,
+    statuses,
     stays,
 )
 from tests.conftest import DatabaseFactory
@@ -38,7 +35,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture
 async def trips(make_database: DatabaseFactory) -> AsyncIterator[RunningService]:
-    url = await make_database("trips", seed_sql=["SELECT 1"])
+    url = await make_database("trips", seed_sql=[str(CreateTable(statuses))])
     async with (
         serve_participant() as hotels,
         run_service(
@@ -53,22 +50,8 @@ async def trips(make_database: DatabaseFactory) -> AsyncIterator[RunningService]
 
 async def start_waiting() -> str:
     stay = await request_stay(StayRequested(hotel_id="ritz"), key=None)
-    await deliver(service, ROOMS, (stay.id, RoomPending(until=service.context.clock.now() + HOUR)))
+    await deliver(service, STAY.topic, (stay.id, RoomPending(until=service.context.clock.now() + HOUR)))
     return stay.id
-
-
-async def record(tracker: ChoreographyTracker, key: str, event: object) -> list[bool]:
-    """Pass an event to a subscriber that decides nothing. Return `may_complete` for each event that it has got."""
-    seen: list[bool] = []
-    no_envelope: Any = None
-
-    async def handle(batch: Sequence[ReceivedEvent]) -> None:
-        seen.extend(tracker.may_complete(received.tx) for received in batch)
-
-    async with service.transaction() as tx:
-        tx.id = key
-        await tracker.follow(ROOMS, ROOMS.events, handle)([ReceivedEvent(tx, event, no_envelope)])
-    return seen
 
 
 async def advance(trips: RunningService, time: timedelta) -> None:
@@ -86,7 +69,7 @@ async def state(trips: RunningService, stay_id: str) -> str:
 
 
 async def abort_codes() -> list[str]:
-    return [event.code for _, event in await read_outbox(service, STAYS) if hasattr(event, "code")]
+    return [event.code for _, event in await read_outbox(service, STAY.topic) if hasattr(event, "code")]
 
 
 async def unsettled(trips: RunningService) -> tuple[int, int]:
@@ -103,7 +86,7 @@ async def test_a_wait_outlasts_the_timeout_and_is_settled(trips: RunningService)
     assert (summary["state"], await unsettled(trips)) == ("waiting", (0, 0))
     assert summary["waits_for"].startswith("the hotel's answer") and summary["wake_at"]
     assert (await trips.admin_http.get("/v1/transactions?state=waiting")).json()["transactions"][0]["kind"] == "stay"
-    await deliver(service, ROOMS, (stay_id, RoomReserved()))
+    await deliver(service, STAY.topic, (stay_id, RoomReserved()))
     await advance(trips, HOUR)
     assert (await state(trips, stay_id), await abort_codes(), await trips.rows("TABLE dockyard.jobs")) == (
         "completed",
@@ -116,36 +99,39 @@ async def test_a_wait_times_out_and_a_late_success_does_not_revive_it(trips: Run
     stay_id = await start_waiting()
     await advance(trips, HOUR + timedelta(seconds=5))
     assert (await abort_codes(), await unsettled(trips)) == (["wait-timed-out"], (1, 1))
-    await deliver(service, ROOMS, (stay_id, RoomPending(until=service.context.clock.now() + HOUR)))
-    await deliver(service, ROOMS, (stay_id, RoomReserved()))
+    await deliver(service, STAY.topic, (stay_id, RoomPending(until=service.context.clock.now() + HOUR)))
+    await deliver(service, STAY.topic, (stay_id, RoomReserved()))
     assert await state(trips, stay_id) == "compensating"
-    await deliver(service, ROOMS, (stay_id, RoomReleased(code="wait-timed-out")))
+    await deliver(service, STAY.topic, (stay_id, STAY.steps[0].compensated(code="wait-timed-out", message="")))
+    assert await trips.rows("TABLE statuses") == [(stay_id, "wait-timed-out")]
     timeline = await get(trips, f"{stay_id}/timeline")
     assert [entry["description"] for entry in timeline["entries"] if entry["service"] == "trips"] == [
-        *("stay started", "received RoomPending", "stay aborted", "received RoomPending"),
+        "stay started",
+        "stay aborted",
         "stay ended: compensated",
     ]
     assert [
         entry["description"]
         for entry in timeline["entries"]
         if (entry["service"], entry["kind"]) == ("hotels", "message")
-    ] == ["published RoomReserved", "published RoomReleased"]
+    ] == [
+        "reacted to StayRequested, published RoomPending",
+        "published RoomReserved",
+        "reacted to StayAborted, published ReserveRoomCompensated",
+    ]
 
 
-async def test_only_the_named_events_end_a_wait_and_the_timeout_then_applies_again(trips: RunningService) -> None:
+async def test_a_repeated_event_does_not_extend_a_wait(trips: RunningService) -> None:
     stay_id = await start_waiting()
-    for event, expected in ((StayRequested(hotel_id="ritz"), "waiting"), (RoomReserved(), "running")):
-        await record(stays, stay_id, event)
-        assert await state(trips, stay_id) == expected
-    await deliver(service, ROOMS, (stay_id, RoomPending(until=service.context.clock.now() + HOUR)))  # Late.
-    await advance(trips, timedelta(seconds=30))
-    assert await abort_codes() == ["choreography-timed-out"]
+    await deliver(service, STAY.topic, (stay_id, RoomPending(until=service.context.clock.now() + 9 * HOUR)))
+    await advance(trips, 2 * HOUR)
+    assert await abort_codes() == ["wait-timed-out"]
 
 
 async def test_participants_must_keep_the_records_of_a_wait(trips: RunningService) -> None:
     stay_id, coordinator = await start_waiting(), trips.context.get(CoordinatorDirectory).get("trips")
     assert (await coordinator.list_ended([stay_id]), await coordinator.list_retained("a", "z")) == ([], [stay_id])
-    await deliver(service, ROOMS, (stay_id, RoomReserved()))
+    await deliver(service, STAY.topic, (stay_id, RoomReserved()))
     assert await coordinator.list_ended([stay_id]) == [], "the participants' records may be as old as the wait"
     await trips.rows("UPDATE dockyard.tracked_choreographies SET last_progress_at = now() - interval '91 days'")
     assert await coordinator.list_ended([stay_id]) == [stay_id]
@@ -178,29 +164,6 @@ async def test_an_operator_aborts_a_wait_and_closes_it_after_the_participant_is_
         with pytest.raises(NotFoundError):
             await stays.abort(tx, "unknown", "cancelled", "a mistake")
     assert await abort_codes() == ["compensated-by-operator"]
-
-
-async def test_an_event_is_recorded_although_describe_raises(trips: RunningService) -> None:
-    stay_id = await start_waiting()
-    tracker = ChoreographyTracker(
-        stays.kind, start_event=StayRequested, abort_event=RoomReleased, steps=[], describe=lambda event: event.typo
-    )
-    assert await record(tracker, stay_id, StayRequested(hotel_id="ritz")) == [True]
-    assert "`describe` raised AttributeError" in str(await get(trips, f"{stay_id}/timeline"))
-
-
-@pytest.mark.parametrize(
-    ("publishers", "message"),
-    [
-        (["hotels", "flights"], "could forge each other's events"),
-        (["flights"], "RoomReserved reports a step of hotels, but topic 'rooms' accepts it from flights"),
-        ({"hotels": [RoomReserved], "flights": [RoomReserved]}, "accepts it from flights"),
-    ],
-)
-def test_only_its_participant_may_publish_the_event_of_a_step(publishers: Any, message: str) -> None:
-    topic = Topic("rooms", events=[RoomReserved], publishers=publishers, subscribers=["trips"])
-    with pytest.raises(ValueError, match=message):
-        Service("trips").subscribe(topic, RoomReserved, tracker=stays)(follow_stay)
 
 
 async def test_an_abort_without_await_fails_its_transaction(trips: RunningService) -> None:

@@ -11,9 +11,9 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from dockyard import Action, ConflictError, RejectedError, RetryPolicy, Saga, SagaRun, Service, Topic, Transaction
+from dockyard import Action, ConflictError, RejectedError, RetryPolicy, Saga, SagaRun, Service, Transaction
 from dockyard.audit import audit
-from dockyard.choreography import ChoreographyTracker, TrackedStep
+from dockyard.choreography import Choreography, ChoreographyStep
 from examples.how_to import refunds
 from tests.conftest import DatabaseFactory
 from tests.event_delivery import deliver
@@ -128,9 +128,9 @@ def declare_named_undo() -> Saga[Order]:
 class Market:
     """A coordinator with these sagas, and its participant."""
 
-    def __init__(self, bank: RunningService, url: str, *sagas: Saga[Order], **options: Any) -> None:
-        self.bank, self.url, self.service = bank, url, Service("market")
-        self.sagas = self.service.coordinator(*sagas, **options)
+    def __init__(self, bank: RunningService, url: str, *sagas: Saga[Order], service: Service | None = None) -> None:
+        self.bank, self.url, self.service = bank, url, service or Service("market")
+        self.sagas = self.service.coordinator(*sagas)
         self._action_numbers = count()
 
     @asynccontextmanager
@@ -441,22 +441,16 @@ async def test_undo_needs_no_record_after_a_forced_skip_or_a_possible_purge(star
 
 
 async def test_undo_needs_the_record_of_a_step_that_a_tracker_saw_succeed(make_database: DatabaseFactory) -> None:
-    topic, cancel = Topic("payments", events=[Payment], publishers=["bank"], subscribers=["market"]), declare_undo()
-    steps = [TrackedStep(PAY, completed=Payment, rejected=Order)]
-    tracker = ChoreographyTracker("order", start_event=Order, abort_event=Order, steps=steps)
-
-    @tracker.on_abort
-    async def ignore(tx: Transaction, event: object) -> None: ...
-
+    step, cancel, service = ChoreographyStep(PAY, completed=Order), declare_undo(), Service("market")
+    tracker = service.track(payments := Choreography("payments", starter="market", steps=[step]))
     async with run_bank(declare_bank(), await make_database("bank", seed_sql=[LEDGER])) as bank:
-        market = Market(bank, await make_database("market", seed_sql=[LEDGER]), cancel, choreographies=[tracker])
-        market.service.subscribe(topic, Payment, tracker=tracker)(ignore)
+        market = Market(bank, await make_database("market", seed_sql=[LEDGER]), cancel, service=service)
         async with market.running():
             async with market.service.transaction() as tx:
                 paid_id, unpaid_id = tx.new_id("ord"), tx.new_id("ord")
-                tracker.start(tx, paid_id)
-                tracker.start(tx, unpaid_id)
-            await deliver(market.service, topic, (paid_id, Payment(1)))
+                tracker.start(tx, paid_id, Payment(1))
+                tracker.start(tx, unpaid_id, Payment(1))
+            await deliver(market.service, payments.topic, (paid_id, Order()))
             await market.run(cancel, f"{unpaid_id}/cancel")
             await market.run(cancel, f"{paid_id}/cancel", state="parked")
             assert "record-lost" in await market.parked_reason()

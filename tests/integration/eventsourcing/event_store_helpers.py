@@ -24,8 +24,8 @@ async def append_events(database: Database, stream_id: str, *types: str, after: 
     """Append one event per type name to an event store stream, and return whether it was at version `after`."""
     async with database.transaction() as connection:
         events = [NewEvent(type_, b"{}", NOON) for type_ in types or ("Placed",)]
-        positions = await PostgresEventStore(connection).append("Trip", [AppendRequest(stream_id, after, events)])
-    return stream_id in positions
+        positions = await PostgresEventStore(connection).append([AppendRequest("Trip", stream_id, after, events)])
+    return bool(positions)
 
 
 async def read_page(database: Database, after: int = START_POSITION, limit: int = 1000) -> EventPage:

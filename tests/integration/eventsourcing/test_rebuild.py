@@ -35,9 +35,9 @@ def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(projection_updater, "BATCH_SIZE_MAX", BATCH_SIZE)
 
 
-async def rebuild(projection: Projection, key: str = "a key") -> RebuildProgress:
+async def rebuild(projection: Projection, key: str = "a key", *, force: bool = False) -> RebuildProgress:
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while not (progress := await projection.rebuild(key)).is_done:
+        while not (progress := await projection.rebuild(key, force=force)).is_done:
             pass
     return progress
 

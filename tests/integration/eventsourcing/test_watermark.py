@@ -154,7 +154,7 @@ async def write(database: Database, progress: ConcurrentWritersState, number: in
         async with database.transaction() if commits else rolled_back(database) as connection:
             for stream_id, version in appends:
                 event = NewEvent("Placed", b"{}", NOON)
-                if await PostgresEventStore(connection).append("Trip", [AppendRequest(stream_id, version, [event])]):
+                if await PostgresEventStore(connection).append([AppendRequest("Trip", stream_id, version, [event])]):
                     added.add((stream_id, version + 1))
         if commits:
             progress.committed |= added
@@ -179,10 +179,13 @@ async def test_a_version_conflict_in_a_batch_affects_only_its_stream(database: D
     async with database.transaction() as connection:
         store = PostgresEventStore(connection)
         positions = await store.append(
-            "Trip",
-            [AppendRequest("a", 1, [event, event]), AppendRequest("b", 0, [event]), AppendRequest("c", 5, [event])],
+            [
+                AppendRequest("Trip", "a", 1, [event, event]),
+                AppendRequest("Trip", "b", 0, [event]),
+                AppendRequest("Trip", "c", 5, [event]),
+            ],
         )
         streams = await store.load("Trip", ["a", "b", "c"])
     assert {name: [item.version for item in events] for name, events in streams.items()} == {"a": [1, 2, 3], "b": [1]}
-    assert positions == {name: events[-1].position for name, events in streams.items()}
+    assert positions == {("Trip", name): events[-1].position for name, events in streams.items()}
     assert [await append_events(database, "b", after=version) for version in (1, 1, 0, 2)] == [True, False, False, True]

@@ -13,12 +13,11 @@ from tests.waiting import until
 SELECT_EVENTS = "SELECT subject, type, data FROM dockyard.outbox WHERE topic = 'checkouts' ORDER BY subject, sequence"
 
 
-def order_placed(order_id: str, coordination: str = "choreographed", **quantities: int) -> events_pb2.OrderPlaced:
+def order_placed(order_id: str, **quantities: int) -> events_pb2.OrderPlaced:
     return events_pb2.OrderPlaced(
         order_id=order_id,
         customer_id="ada",
         lines=[kernel_pb2.Line(sku=sku, quantity=quantity) for sku, quantity in quantities.items()],
-        coordination=coordination,
         card="encrypted",
     )
 
@@ -27,7 +26,6 @@ def order_placed(order_id: str, coordination: str = "choreographed", **quantitie
 async def test_choreographed_orders_deduct_and_return_stock(make_database: DatabaseFactory, clean_redis: str) -> None:
     async with serve_inventory(make_database, redis_url=clean_redis, redis_namespace=NAMESPACE) as inventory:
         orders = [
-            order_placed("o0", "tcc", lamp=1),
             order_placed("o1", lamp=2),
             order_placed("o2", lamp=1),
             order_placed("o3", rope=2),

@@ -63,4 +63,5 @@ async def checkout_log(orders: OrderHarness, order_id: str) -> list[str]:
 
 async def published_aborts(orders: OrderHarness) -> list[tuple[str, str]]:
     """Return the order id and code of each `CheckoutAborted` event in the outbox."""
-    return [(event.order_id, event.code) for _, event in await read_outbox(orders.service, CHECKOUTS)]
+    published = await read_outbox(orders.service, CHECKOUTS)
+    return [(event.order_id, event.code) for _, event in published if isinstance(event, events_pb2.CheckoutAborted)]

@@ -5,9 +5,10 @@ from contextvars import Context
 
 import pytest
 
+from dockyard import ConflictError
 from order.choreography import checkouts
 from order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE, Order
-from shop.checkout_steps import EVENTS_BY_PARTICIPANT, PARTICIPANT_EVENTS
+from shop.checkout_steps import STEPS
 from shop.events.v1 import events_pb2
 from shop.topics import CHECKOUTS, ORDERS
 from tests.event_delivery import deliver, read_outbox
@@ -26,6 +27,8 @@ from tests.integration.order.choreography_harness import (
 )
 from tests.integration.order.harness import OrderHarness
 
+PARTICIPANT_EVENTS = [event for step in STEPS for event in step.events]
+
 
 async def saga_names(orders: OrderHarness) -> list[str]:
     return [name for (name,) in await orders.rows("SELECT saga FROM dockyard.sagas")]
@@ -33,7 +36,8 @@ async def saga_names(orders: OrderHarness) -> list[str]:
 
 async def test_a_choreographed_order_publishes_what_its_participants_need(orders: OrderHarness) -> None:
     order_id = await orders.place()
-    ((_, placed),) = await read_outbox(orders.service, ORDERS)
+    ((_, public),), ((_, placed),) = [await read_outbox(orders.service, topic) for topic in (ORDERS, CHECKOUTS)]
+    assert (public.order_id, public.card, public.ship_to.street) == (order_id, "", "")
     assert (placed.card, placed.ship_to.street, placed.time_left_ms) == ("tok_ok", "Quay 1", 30_000)
     assert (placed.total.minor_units, [(line.sku, line.quantity) for line in placed.lines]) == (9800, [("lamp", 2)])
     assert (await checkout_state(orders, order_id), await saga_names(orders)) == ("running", [])
@@ -50,7 +54,8 @@ async def test_an_orchestrated_order_publishes_no_card_address_or_abort(orders: 
 async def test_an_order_that_is_rejected_at_once_starts_no_checkout(orders: OrderHarness) -> None:
     order_id = await orders.place(CHOREOGRAPHED, "lamp", "rum")
     assert await checkout_state(orders, order_id) == "none"
-    assert [type(event) for _, event in await read_outbox(orders.service, ORDERS)] == [events_pb2.OrderRejected]
+    published = [type(event) for topic in (ORDERS, CHECKOUTS) for _, event in await read_outbox(orders.service, topic)]
+    assert published == [events_pb2.OrderPlaced, events_pb2.OrderRejected]
 
 
 async def test_the_last_event_decides_each_order_of_a_batch(orders: OrderHarness) -> None:
@@ -99,7 +104,7 @@ async def test_duplicate_events_change_nothing(orders: OrderHarness) -> None:
 async def test_an_event_counts_only_from_the_participant_of_its_step(orders: OrderHarness) -> None:
     order_id = await orders.place()
     for publisher in CHECKOUTS.publishers:
-        forged = [event for event in PARTICIPANT_EVENTS if event not in EVENTS_BY_PARTICIPANT.get(publisher, ())]
+        forged = [event for step in STEPS if step.action.participant != publisher for event in step.events]
         await deliver(orders.service, CHECKOUTS, *((order_id, event()) for event in forged), publisher=publisher)
     assert (await orders.event_types(order_id), await checkout_log(orders, order_id)) == (["OrderPlaced"], [])
 
@@ -115,7 +120,7 @@ async def test_events_do_not_affect_an_order_in_another_mode(orders: OrderHarnes
 async def test_events_that_contradict_the_order_fail_and_change_nothing(orders: OrderHarness) -> None:
     order_id = await orders.place()
     await consume(orders, shipment_booked(order_id))
-    with pytest.raises(AssertionError, match="must not be compensated"):
+    with pytest.raises(ConflictError, match="has completed"):
         await consume(orders, stock_returned(order_id))
     assert await orders.status(order_id) == "confirmed"
 

@@ -7,6 +7,7 @@ import pytest
 
 from dockyard.choreography.tracked_rows import start_maintenance
 from dockyard.clock import min_id_at
+from shop.events.v1.events_pb2 import OrderPlaced
 from tests.integration.order.choreography_harness import (
     checkout_log,
     checkout_state,
@@ -54,7 +55,7 @@ async def test_a_stalled_checkout_is_aborted_once_in_its_own_trace(orders: Order
     await stall(orders, order_id)
     assert await published_aborts(orders) == [(order_id, "checkout-timed-out")]
     assert await checkout_state(orders, order_id) == "aborted CheckoutAborted"
-    ((traceparent,),) = await orders.rows("SELECT traceparent FROM dockyard.outbox WHERE topic = 'checkouts'")
+    ((traceparent,),) = await orders.rows("SELECT traceparent FROM dockyard.outbox WHERE type LIKE '%Aborted'")
     assert traceparent.split("-")[1] == TRACEPARENT.split("-")[1]
     # Compensation gets a longer deadline, so that an unavailable participant has time to recover.
     assert (await handle_stalled(orders), await deadline_seconds(orders)) == (0, 300)
@@ -90,7 +91,7 @@ async def test_checkouts_that_cannot_be_aborted_are_parked_without_blocking_othe
     await consume(orders, shipment_booked(confirmed))
     async with orders.service.transaction() as tx:
         await orders.rows("DELETE FROM dockyard.tracked_choreographies WHERE transaction_id = $1", confirmed)
-        orders.package.choreography.checkouts.start(tx, confirmed)
+        orders.package.choreography.checkouts.start(tx, confirmed, OrderPlaced())
     await stall(orders, unreadable, confirmed, healthy)
     assert await checkout_state(orders, healthy) == "aborted CheckoutAborted"
     assert "events cannot be read" in await parked_reason(orders, unreadable)

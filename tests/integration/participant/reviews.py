@@ -1,16 +1,14 @@
 """A service whose external action is pending until a test decides it, and the fake outside system that it calls."""
 
 import asyncio
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
 from sqlalchemy import text
 
 from dockyard import ExternalCall, PendingError, RejectedError, Service, ServiceSettings, Transaction
-from dockyard.choreography import ActionRule, Publish
 from dockyard.participant.external.action import ExternalActionHandler
-from tests.integration.participant.visas import APPLY, RULES, TRIPS, Application, Decided, Visa
+from tests.integration.participant.visas import APPLY, Application, Visa, join_trips
 
 TIMEOUT = timedelta(days=3)
 
@@ -99,12 +97,7 @@ def create_service(
     """Declare one replica of the service, and return it with its action."""
     service: Service[ServiceSettings] = Service("visas")
     apply = declare_apply(service, consulate, can_cancel=can_cancel)
-    action_rule, compensation_rule = RULES
-    assert isinstance(action_rule, ActionRule)
-    report: Publish[Application, PendingError] = Publish(
-        TRIPS, Decided, lambda tx, _, error: Decided(error.details["desk"])
-    )
-    service.choreography([replace(action_rule, on_pending=report), compensation_rule], coordinator="trips")
+    join_trips(service)
     return service, apply
 
 

@@ -43,6 +43,7 @@ from tests.integration.participant.visas import (
     TripCancelled,
     Visa,
     create_service,
+    describe_event,
 )
 from tests.jobs import run_jobs
 from tests.running_service import RunningService, describe, run_service, together
@@ -108,7 +109,7 @@ class Replica:
         return [kind for (kind,) in rows]
 
     async def published(self) -> list[str]:
-        return [event.outcome for _, event in await read_outbox(self.running.service, TRIPS)]
+        return [describe_event(event) for _, event in await read_outbox(self.running.service, TRIPS)]
 
 
 @asynccontextmanager

@@ -33,7 +33,7 @@ from dockyard.v1 import participant_pb2
 from tests.event_delivery import deliver, read_outbox
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate, create_service
 from tests.integration.participant.test_retention import EndedExcept, age
-from tests.integration.participant.visas import APPLY, TRIPS, Application, TripCancelled, Visa
+from tests.integration.participant.visas import APPLY, TRIPS, Application, TripCancelled, Visa, describe_event
 from tests.jobs import PASS_TIME
 from tests.participant_commands import make_command, send_batch, summarise
 from tests.running_service import RunningService, describe, run_service, together
@@ -118,7 +118,7 @@ class Replica:
         return [event.description for event in (await read_trail(self.running.context, "t1")).events]
 
     async def published(self) -> list[str]:
-        return [event.outcome for _, event in await read_outbox(self.running.service, TRIPS)]
+        return [describe_event(event) for _, event in await read_outbox(self.running.service, TRIPS)]
 
 
 @asynccontextmanager

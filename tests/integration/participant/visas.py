@@ -15,11 +15,9 @@ from dockyard import (
     RejectedError,
     Service,
     ServiceSettings,
-    Topic,
     Transaction,
 )
-from dockyard.choreography import ActionRule, CompensationRule, Publish
-from dockyard.choreography.declarations import Rule
+from dockyard.choreography import Choreography, ChoreographyStep
 from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.request import current_request
 
@@ -40,16 +38,18 @@ class Visa:
 
 @dataclass(frozen=True)
 class TripCancelled:
-    pass
+    code: str = "undone"
+    message: str = ""
 
 
 @dataclass(frozen=True)
-class Decided:
-    outcome: str
+class InReview:
+    code: str
 
 
 APPLY = Action("visas", "apply", request=Application, result=Visa)
-TRIPS = Topic("trips", events=[Application, TripCancelled, Decided], publishers=["visas"], subscribers=["visas"])
+TRIP = Choreography("trips", starter="trips", steps=[ChoreographyStep(APPLY, pending=InReview)], aborted=TripCancelled)
+TRIPS = TRIP.topic
 
 
 class Consulate:
@@ -150,7 +150,7 @@ def create_service(
         await _write(tx, f"withdrawn {visa.number}")
 
     apply.find(_find_visa)
-    service.choreography(RULES)
+    join_trips(service)
     return service, apply
 
 
@@ -182,16 +182,9 @@ async def _find_visa(tx: Transaction) -> Visa | None:
     return Visa("found") if await tx.session.scalar(query, {"id": tx.id}) == "granted immediate" else None
 
 
-RULES: list[Rule] = [
-    ActionRule(
-        TRIPS,
-        Application,
-        APPLY,
-        request=lambda application: application,
-        on_success=Publish(TRIPS, Decided, lambda tx, event, visa: Decided(visa.number)),
-        on_rejection=Publish(TRIPS, Decided, lambda tx, event, error: Decided(error.code)),
-    ),
-    CompensationRule(
-        TRIPS, TripCancelled, APPLY, on_success=Publish(TRIPS, Decided, lambda tx, event, visa: Decided("undone"))
-    ),
-]
+def join_trips(service: Service[ServiceSettings]) -> None:
+    service.join(TRIP, APPLY, pending=lambda tx, _, error: InReview(error.details["desk"]))
+
+
+def describe_event(event: Any) -> str:
+    return str(event.number if isinstance(event, Visa) else event.code)

@@ -4,7 +4,7 @@ from tests.mutants.mutant import Mutant
 
 STATE_MACHINE = "tests/unit/saga/test_state_machine.py"
 UNSTORED_REJECTIONS = "tests/integration/coordinator/test_unstored_rejections.py"
-CHOREOGRAPHY = "tests/integration/choreography/test_rules.py"
+CHOREOGRAPHY = "tests/integration/choreography/test_reactions.py"
 EXTERNAL_STEPS = "tests/integration/coordinator/test_external_steps.py"
 UNPROCESSED = "tests/integration/coordinator/test_unprocessed_calls.py"
 VERSIONS = "tests/integration/coordinator/test_versions.py"
@@ -302,7 +302,7 @@ MUTANTS = (
     Mutant(
         "a choreography publishes a rejection without asking the barrier",
         "libs/dockyard/choreography/reactions.py",
-        "        if not isinstance(rule, ActionRule):\n            return RejectedError",
+        "        if self._is_compensation(received.event):\n            return RejectedError",
         "        if True:\n            return RejectedError",
         (f"{CHOREOGRAPHY}::test_an_invalid_duplicate_of_an_applied_action_publishes_no_rejection",),
     ),

@@ -1,17 +1,14 @@
-"""The participant of the plain system: actions, their hooks, choreography rules and subscribers."""
+"""The participant of the plain system: actions, their hooks, choreographed steps and subscribers."""
 
 from datetime import timedelta
 from typing import Any
 
 from dockyard import ExternalCall, PendingError, Service, Transaction
-from dockyard.choreography import ActionRule, CompensationRule, Publish
 from dockyard.process import failpoints
 from tests.once_only import contracts
 from tests.once_only.contracts import (
     CALL_TIMEOUT_SECONDS,
     GROUP_COMMIT,
-    NEWS,
-    STOCK,
     STORE,
     Work,
     accept,
@@ -21,7 +18,6 @@ from tests.once_only.contracts import (
 
 failpoints.observe(contracts.report_failpoint)
 service = Service("depot")
-service.publishes(STOCK)
 outside = service.http_client("outside")
 
 
@@ -96,13 +92,12 @@ review.on_pending(appending("on_pending of the action"))
 review.cancel_pending(calling("cancel_pending"))
 review.compensate(calling("undo"))
 
-stored: Publish[Any, Any] = Publish(STOCK, contracts.Stored, lambda *_: contracts.Stored())
-released: Publish[Any, Any] = Publish(STOCK, contracts.Released, lambda *_: contracts.Released())
-service.choreography(
-    [
-        ActionRule(NEWS, contracts.Announced, STORE, request=lambda _: Work(), on_success=stored),
-        CompensationRule(NEWS, contracts.Withdrawn, STORE, on_success=released),
-    ],
-    coordinator="desk",
-)
+
+def to_stored(tx: Transaction, event: object, work: Work) -> contracts.Stored:
+    return contracts.Stored(name=work.name)
+
+
+service.join(contracts.COMPLETING, STORE, completed=to_stored)
+service.join(contracts.STALLING, STORE, request=lambda _: Work(), completed=to_stored)
+service.join(contracts.STALLING, contracts.CHARGE, request=lambda _: Work(), expires_after=lambda _: 0)
 service.subscribe(contracts.NOTICES, Work)(appending("subscriber"))

@@ -1,4 +1,4 @@
-"""The coordinator of the plain system: sagas, commands, a timer, a schedule, a tracker and a projection."""
+"""The coordinator of the plain system: sagas, commands, a timer, a schedule, trackers and a projection."""
 
 import os
 from contextlib import nullcontext
@@ -21,15 +21,12 @@ from dockyard import (
     Transaction,
     anonymous,
 )
-from dockyard.choreography import ChoreographyTracker, TrackedStep
 from dockyard.process import failpoints
 from tests.once_only import contracts
 from tests.once_only.contracts import (
     CALL_TIMEOUT_SECONDS,
     GROUP_COMMIT,
-    NEWS,
     NOTICES,
-    STOCK,
     Counter,
     Work,
     accept,
@@ -43,7 +40,7 @@ MOMENT = timedelta(seconds=0.2)
 
 failpoints.observe(contracts.report_failpoint)
 service = Service("desk")
-service.publishes(NEWS, NOTICES)
+service.publishes(NOTICES)
 outside = service.http_client("outside")
 waits: dict[str, Any] = {}
 
@@ -78,11 +75,11 @@ async def undo_outside(call: ExternalCall, run: SagaRun[Order], result: None) ->
     await call_outside(outside(), call, "undo")
 
 
-async def on_failure(tx: Transaction, run: SagaRun[Order]) -> None:
+async def on_failure(tx: Transaction, _: object) -> None:
     await append(tx, "on_failure")
 
 
-async def on_abort(tx: Transaction, run: SagaRun[Order]) -> None:
+async def on_abort(tx: Transaction, _: object) -> None:
     await append(tx, "on_abort")
 
 
@@ -143,15 +140,9 @@ def declare_cancellation(name: str, shape: Shape) -> Saga[Work]:
 shapes = list_shapes(os.environ.get(contracts.SEED_ENV, ""))
 declared = {name: declare(name, shape) for name, shape in shapes.items()}
 cancellations = {name: declare_cancellation(name, shape) for name, shape in shapes.items() if shape.is_cancellable}
-# No event completes this choreography, so its deadline aborts it.
-tracker = ChoreographyTracker(
-    "announcement",
-    start_event=contracts.Announced,
-    abort_event=contracts.Withdrawn,
-    steps=[TrackedStep(contracts.STORE, contracts.Stored, contracts.Refused, contracts.Released)],
-    timeout_seconds=1,
-)
-sagas = service.coordinator(*declared.values(), *cancellations.values(), choreographies=[tracker])
+stalling = service.track(contracts.STALLING, timeout_seconds=1, group_commit=GROUP_COMMIT)
+completing = service.track(contracts.COMPLETING, timeout_seconds=3600, group_commit=GROUP_COMMIT)
+sagas = service.coordinator(*declared.values(), *cancellations.values())
 
 
 async def abort(tx: Transaction, saga_id: str) -> bool:
@@ -174,9 +165,9 @@ class Announcement(Aggregate, events=[contracts.Announced]):
 @service.command(group_commit=GROUP_COMMIT)
 async def announce(tx: Transaction, work: Work) -> None:
     await append(tx, "command", subject=work.name)
-    tx.publish(NEWS, contracts.Announced(), key=work.name)
     tx.publish(NOTICES, work, key=work.name)
-    tracker.start(tx, work.name)
+    stalling.start(tx, work.name, contracts.Announced())
+    completing.start(tx, tx.new_id("flow"), work)
     tx.schedule(remind, work, after=MOMENT, key=work.name)
     tx.add(announcement := Announcement(work.name))
     announcement.record(contracts.Announced())
@@ -192,18 +183,13 @@ async def close_day(tx: Transaction, due_at: datetime) -> None:
     await append(tx, str(due_at.toordinal()), subject="schedule")
 
 
-@tracker.on_abort
-async def withdraw(tx: Transaction, failure: object) -> None:
-    await append(tx, "on_abort")
-    tx.publish(NEWS, contracts.Withdrawn())
+@completing.on_success
+async def on_success(tx: Transaction, event: contracts.Stored) -> None:
+    await append(tx, "on_success", subject=event.name)
 
 
-@service.subscribe(STOCK, *STOCK.events, tracker=tracker)
-async def follow(tx: Transaction, event: object) -> None:
-    await append(tx, type(event).__name__)
-    if isinstance(event, contracts.Released):
-        tracker.end(tx, tx.id, "withdrawn")
-
+stalling.on_abort(on_abort)
+stalling.on_failure(on_failure)
 
 projected = Table("projected", MetaData(), Column("id", Text))
 

@@ -9,14 +9,13 @@ exception: it calls its provider later, in any order, and only then publishes th
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from dockyard import ExecutionMode
-from dockyard.choreography import ActionRule, Publish
-from dockyard.choreography.declarations import Rule
+from dockyard.choreography import ChoreographyStep
 from dockyard.idempotency.barrier import Operation
-from shop.checkout_steps import CONFIRMING_EVENTS, INITIAL_EVENTS, REJECTING_EVENTS, STEPS
-from tests.checkout_event_helpers import RULES
+from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT as CHECKOUT
+from shop.checkout_steps import STEPS
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.invariants import find_violation
 from tests.unit.checkout_model_checking.order_state_transitions import OrderState
@@ -45,35 +44,27 @@ class ServiceRules(NamedTuple):
     rules: Mapping[str, ModelRule]
 
 
-def _to_model_rule(rule: Rule) -> ModelRule:
-    on, then = rule.on.__name__, _event_name(rule.on_success)
-    if isinstance(rule, ActionRule):
-        on_rejection, on_pending = _event_name(rule.on_rejection), _event_name(rule.on_pending)
-        return ModelRule(on, rule.action.name, Operation.DO, then, on_rejection, on_pending)
-    return ModelRule(on, f"compensate {rule.action.name}", Operation.UNDO, then)
-
-
-def _event_name(publish: Publish[Any, Any] | None) -> str:
-    return publish.event_type.__name__ if publish else ""
-
-
-def _participant_rules(service: str) -> ServiceRules:
-    rules = [_to_model_rule(rule) for rule in RULES if rule.action.participant == service]
-    return ServiceRules(service, {rule.on: rule for rule in rules})
+def _participant_rules(step: ChoreographyStep) -> ServiceRules:
+    name, on = step.action.name, CHECKOUT.action_trigger(step).__name__
+    pending = step.pending.__name__ if step.pending else ""
+    rules = [ModelRule(on, name, Operation.DO, step.completed.__name__, step.rejected.__name__, pending)]
+    for event in CHECKOUT.compensation_triggers(step):
+        rules.append(ModelRule(event.__name__, f"compensate {name}", Operation.UNDO, step.compensated.__name__))
+    return ServiceRules(step.action.participant, {rule.on: rule for rule in rules})
 
 
 ORDER_RULES = [
-    *(ModelRule(event.__name__, "confirm-order") for event in CONFIRMING_EVENTS),
-    *(ModelRule(event.__name__, "reject-order") for event in REJECTING_EVENTS),
+    ModelRule(STEPS[-1].completed.__name__, "confirm-order"),
+    *(ModelRule(event.__name__, "reject-order") for event in (STEPS[0].rejected, STEPS[0].compensated)),
 ]
 RULE_SETS = (
     ServiceRules("order", {rule.on: rule for rule in ORDER_RULES}),
-    *(_participant_rules(step.action.participant) for step in STEPS),
+    *map(_participant_rules, STEPS),
 )
 ORDER, PAYMENT = 0, [rule_set.service for rule_set in RULE_SETS].index("payment")
 PARTICIPANTS = range(1, len(RULE_SETS))
-PLACED, ABORTED = (event.__name__ for event in INITIAL_EVENTS)
-# Each service has one stream for its checkout events. Placed orders have an additional stream.
+PLACED, ABORTED = CHECKOUT.started.__name__, CHECKOUT.aborted.__name__
+# Each service has one stream for its checkout events. A further one lets an abort overtake the first event.
 ORDERS_STREAM = len(RULE_SETS)
 STREAMS = range(len(RULE_SETS) + 1)
 

@@ -10,9 +10,10 @@ import pytest
 from msgspec.structs import replace
 
 from dockyard import Action, Aggregate, Personal, Saga, Service, Topic, Transaction, event
+from dockyard.eventsourcing.aggregate import find_aggregates
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
-from dockyard_cli.check.declarations import describe_contracts, describe_topics, find_aggregates
+from dockyard_cli.check.declarations import describe_contracts, describe_topics
 from dockyard_cli.check.snapshot_file import SnapshotFileError, format_snapshot, read_snapshot, write_snapshot
 from dockyard_cli.system import SystemFileError
 

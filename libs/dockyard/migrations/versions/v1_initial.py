@@ -44,6 +44,15 @@ MEMBERSHIP = (
         expires_at timestamptz NOT NULL
     ) WITH (fillfactor = 50)
     """,
+    # See `dockyard.service.stored_names`. The release that started last has the current names.
+    """
+    CREATE TABLE dockyard.stored_names (
+        kind text COLLATE "C" NOT NULL,
+        name text COLLATE "C" NOT NULL,
+        is_current boolean NOT NULL,
+        PRIMARY KEY (kind, name)
+    )
+    """,
 )
 
 MESSAGING = (
@@ -133,6 +142,15 @@ MESSAGING = (
         number bigint NOT NULL DEFAULT 0,
         PRIMARY KEY (consumer_group, stream)
     ) WITH (fillfactor = 50)
+    """,
+    # When the subscriber of a kind of job last handled an event of a type. See `dockyard.messaging.queue_lag`.
+    """
+    CREATE TABLE dockyard.queue_progress (
+        kind text COLLATE "C" NOT NULL,
+        type text COLLATE "C" NOT NULL,
+        handled_at timestamptz NOT NULL,
+        PRIMARY KEY (kind, type)
+    )
     """,
     # The audit log of operator actions on dead letters. It is never purged, so it has no message's payload.
     """
@@ -245,6 +263,8 @@ EVENT_SOURCING = (
     END
     $$
     """,
+    # The projection that has filled each table of a read model.
+    'CREATE TABLE dockyard.projected_tables (name text COLLATE "C" PRIMARY KEY, projection text COLLATE "C" NOT NULL)',
     # A rebuild copies these two tables into one schema with a read model's, so their indexes have a prefix.
     """
     CREATE TABLE dockyard.projections (
@@ -365,7 +385,9 @@ REBUILDS = (
           INTO commands, copies, shape;
         shape := shape || commands::text;
 
-        IF shape IS DISTINCT FROM obj_description(to_regnamespace(quote_ident(workspace)), 'pg_namespace') THEN
+        IF step = 'discard' THEN
+            commands := ARRAY[format('DROP SCHEMA IF EXISTS %I CASCADE', workspace)];
+        ELSIF shape IS DISTINCT FROM obj_description(to_regnamespace(quote_ident(workspace)), 'pg_namespace') THEN
             IF step <> 'prepare' THEN
                 RAISE invalid_schema_name USING MESSAGE = 'the rebuild has ended, or its tables have changed';
             END IF;

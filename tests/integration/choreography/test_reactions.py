@@ -1,4 +1,4 @@
-"""Tests of how a service applies its choreography rules to delivered events."""
+"""Tests of how a service reacts to the events of a choreography."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -11,12 +11,20 @@ import pytest_asyncio
 from pydantic import BaseModel, PositiveInt
 from sqlalchemy import text
 
-from dockyard import Action, ExternalCall, RejectedError, Service, ServiceSettings, Topic, Transaction, UnavailableError
-from dockyard.choreography import ActionRule, CompensationRule, Publish
-from dockyard.choreography.declarations import Rule
-from dockyard.choreography.reactions import CompensationRejectedError
+from dockyard import (
+    Action,
+    ExternalCall,
+    NotFoundError,
+    RejectedError,
+    Service,
+    ServiceSettings,
+    Transaction,
+    UnavailableError,
+)
+from dockyard.choreography import Choreography
+from dockyard.choreography.reactions import CompensationRejectedError, FlowIdReusedError
 from dockyard.context.unit_of_work import open_unit
-from dockyard.errors import IdempotencyKeyReusedError, InvalidRequestError, StartupError
+from dockyard.errors import InvalidRequestError, StartupError
 from dockyard.handlers.executor import HandlerOptions
 from dockyard.idempotency.barrier import BarrierKey, Operation
 from dockyard.participant.action_command import ActionCommand, Pending, outcome_listeners
@@ -42,52 +50,41 @@ class Reservation:
 @dataclass
 class TripRequested:
     rooms: int = 1
-    needs_hotel: bool = True
 
 
 @dataclass
 class TripAborted:
-    pass
+    code: str = "freed"
+    message: str = ""
 
 
-@dataclass
-class Outcome:
-    summary: str
-
-
-TRIPS = Topic("trips", events=[TripRequested, TripAborted], publishers=["trips"], subscribers=["hotels"])
-OUTCOMES = Topic("outcomes", events=[Outcome], publishers=["hotels"], subscribers=[])
 RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
+TRIP = Choreography("trips", starter="trips", steps=[RESERVE_ROOM], started=TripRequested, aborted=TripAborted)
+TRIPS = TRIP.topic
 EXPIRY_SECONDS = 30
 
-RULES: list[Rule] = [
-    ActionRule(
-        TRIPS,
-        TripRequested,
-        RESERVE_ROOM,
-        when=lambda event: event.needs_hotel,
-        request=lambda event: RoomRequest(rooms=event.rooms),
-        expires_after=lambda event: EXPIRY_SECONDS,
-        on_success=Publish(OUTCOMES, Outcome, lambda tx, event, room: Outcome(f"reserved for {room.price}")),
-        on_rejection=Publish(OUTCOMES, Outcome, lambda tx, event, error: Outcome(error.code)),
-    ),
-    CompensationRule(
-        TRIPS,
-        TripAborted,
-        RESERVE_ROOM,
-        on_success=Publish(OUTCOMES, Outcome, lambda tx, event, room: Outcome(f"freed {room and room.price}")),
-    ),
-]
+
+def join(service: Service) -> None:
+    service.join(
+        TRIP, RESERVE_ROOM, request=lambda event: RoomRequest(rooms=event.rooms), expires_after=lambda _: EXPIRY_SECONDS
+    )
+
+
+async def list_outcomes(service: Service) -> list[str]:
+    return [
+        f"{key} reserved for {event.price}" if isinstance(event, Reservation) else f"{key} {event.code}"
+        for key, event in await read_outbox(service, TRIPS)
+    ]
 
 
 class Hotels:
     """A participant that records its committed effects. Its handlers raise `errors[transaction id]` if that is set."""
 
-    def __init__(self, rules: Sequence[Rule] = RULES) -> None:
+    def __init__(self) -> None:
         self.service = Service[ServiceSettings]("hotels")
         self.effects: list[str] = []
         self.errors: dict[str, Exception] = {}
-        self.service.choreography(rules, coordinator="trips")
+        join(self.service)
 
         @self.service.action(RESERVE_ROOM)
         async def reserve(tx: Transaction, request: RoomRequest) -> Reservation:
@@ -107,7 +104,7 @@ class Hotels:
         await deliver(self.service, TRIPS, *events, **options)
 
     async def outcomes(self) -> list[str]:
-        return [f"{key} {event.summary}" for key, event in await read_outbox(self.service, OUTCOMES)]
+        return await list_outcomes(self.service)
 
     async def scalar(self, query: str) -> Any:
         async with self.service.session() as session:
@@ -129,32 +126,33 @@ async def hotels(settings: ServiceSettings) -> AsyncIterator[Hotels]:
 
 async def test_each_event_of_a_batch_gets_its_own_outcome(hotels: Hotels) -> None:
     hotels.errors["b"] = RejectedError("no rooms", code="sold-out")
+    hotels.errors["d"] = NotFoundError("no such hotel")
     await hotels.deliver(
         ("a", TripRequested(2)),
         ("b", TripRequested()),
         ("c", TripRequested(rooms=0)),
-        ("d", TripRequested(needs_hotel=False)),
+        ("d", TripRequested()),
     )
     assert hotels.effects == ["reserve a"]
-    assert sorted(await hotels.outcomes()) == ["a reserved for 200", "b sold-out", "c invalid-request"]
+    assert sorted(await hotels.outcomes()) == ["a reserved for 200", "b sold-out", "c invalid-request", "d not-found"]
 
 
 async def test_duplicates_repeat_the_outcome_but_not_the_effect(hotels: Hotels) -> None:
     await hotels.deliver(("a", TripRequested()), ("a", TripRequested()), ("a", TripAborted()))
     await hotels.deliver(("a", TripAborted()))
     assert hotels.effects == ["reserve a", "free a"]
-    assert await hotels.outcomes() == ["a reserved for 100"] * 2 + ["a freed 100"] * 2
+    assert await hotels.outcomes() == ["a reserved for 100"] * 2 + ["a freed"] * 2
 
 
 async def test_a_compensation_that_arrives_first_wins(hotels: Hotels) -> None:
     await hotels.deliver(("a", TripAborted()), ("a", TripRequested()))
     assert hotels.effects == []
-    assert await hotels.outcomes() == ["a freed None", "a already-compensated"]
+    assert await hotels.outcomes() == ["a freed", "a already-compensated"]
 
 
 async def test_an_invalid_duplicate_of_an_applied_action_publishes_no_rejection(hotels: Hotels) -> None:
     await hotels.deliver(("a", TripRequested()))
-    with pytest.raises(IdempotencyKeyReusedError):
+    with pytest.raises(FlowIdReusedError):
         await hotels.deliver(("a", TripRequested(rooms=0)))
     assert await hotels.outcomes() == ["a reserved for 100"]
 
@@ -164,7 +162,7 @@ async def test_an_action_that_was_reported_as_invalid_never_runs_later(hotels: H
     await hotels.deliver(("a", TripRequested()), ("b", TripRequested(rooms=0)), ("b", TripRequested(rooms=0)))
     hotels.errors.clear()
     await hotels.deliver(("a", TripRequested()))
-    with pytest.raises(IdempotencyKeyReusedError):
+    with pytest.raises(FlowIdReusedError):
         await hotels.deliver(("b", TripRequested()))
     assert hotels.effects == []
     assert sorted(await hotels.outcomes()) == ["a invalid-request"] * 2 + ["b invalid-request"] * 2
@@ -174,7 +172,7 @@ async def test_a_late_event_starts_no_action_but_still_compensates(hotels: Hotel
     await hotels.deliver(("a", TripRequested()), age_seconds=EXPIRY_SECONDS - 1)
     await hotels.deliver(("a", TripAborted()), ("b", TripRequested()), age_seconds=EXPIRY_SECONDS)
     assert hotels.effects == ["reserve a", "free a"]
-    assert await hotels.outcomes() == ["a reserved for 100", "a freed 100"]
+    assert await hotels.outcomes() == ["a reserved for 100", "a freed"]
 
 
 async def test_a_temporary_failure_is_retried_instead_of_published(hotels: Hotels) -> None:
@@ -193,7 +191,7 @@ async def test_a_rejected_compensation_fails_its_event_and_can_be_retried(hotels
         await hotels.deliver(("a", TripAborted()))
     hotels.errors.clear()
     await hotels.deliver(("a", TripAborted()))
-    assert await hotels.outcomes() == ["a reserved for 100", "a freed 100"]
+    assert await hotels.outcomes() == ["a reserved for 100", "a freed"]
 
 
 async def test_an_event_older_than_the_retention_period_is_ignored(hotels: Hotels) -> None:
@@ -209,25 +207,9 @@ async def test_the_outcome_continues_the_trace_and_the_record_names_the_coordina
     assert await hotels.scalar("SELECT coordinator FROM dockyard.barrier") == "trips"
 
 
-async def test_a_rule_accepts_its_trigger_only_from_its_publisher(settings: ServiceSettings) -> None:
-    def declare(publishers: Any) -> tuple[Topic, list[Rule]]:
-        topic = Topic("trips", events=TRIPS.events, publishers=publishers, subscribers=["hotels"])
-        return topic, [replace(rule, topic=topic) for rule in RULES]
-
-    with pytest.raises(ValueError, match="could forge each other's events"):
-        Hotels(declare(["trips", "flights"])[1])
-    with pytest.raises(ValueError, match="no service may publish TripAborted"):
-        declare({"trips": [TripRequested]})
-    topic, rules = declare({"trips": [TripRequested], "flights": [TripAborted], "hotels": []})
-    hotels = Hotels(rules)
-    hotels.service.publishes(topic)
-    async with hotels.service.running(settings, background_tasks=False):
-        await deliver(hotels.service, topic, ("a", TripRequested()), ("a", TripAborted()), publisher="trips")
-        await deliver(hotels.service, topic, ("b", TripRequested()), publisher="flights")
-        assert (hotels.effects, await hotels.outcomes()) == (["reserve a"], ["a reserved for 100"])
-        with pytest.raises(ValueError, match="'hotels' cannot publish TripAborted"):
-            async with hotels.service.transaction() as tx:
-                tx.publish(topic, TripAborted(), key="a")
+async def test_a_step_accepts_its_trigger_only_from_its_publisher(hotels: Hotels) -> None:
+    await hotels.deliver(("a", TripRequested()), publisher="hotels")
+    assert (hotels.effects, await hotels.outcomes()) == ([], [])
 
 
 def saga_step(transaction_id: str) -> ActionCommand:
@@ -238,9 +220,11 @@ def saga_step(transaction_id: str) -> ActionCommand:
 async def test_no_event_repeats_or_compensates_the_step_of_a_saga(hotels: Hotels) -> None:
     runtime = hotels.service.registry.context.get(ParticipantRuntime)
     await runtime.execute(saga_step("saga"))
-    await hotels.deliver(*((key, event) for key in ("saga", "own") for event in (TripRequested(), TripAborted())))
-    assert hotels.effects == ["reserve saga", "reserve own", "free own"]
-    assert await hotels.outcomes() == ["own reserved for 100", "own freed 100"]
+    await runtime.execute(replace(saga_step("flow"), coordinator="tours", is_saga_step=False, is_choreographed=True))
+    for event in ((key, event) for key in ("saga", "flow") for event in (TripRequested(), TripAborted())):
+        with pytest.raises(FlowIdReusedError, match="start each flow with its own"):
+            await hotels.deliver(event)
+    assert (hotels.effects, await hotels.outcomes()) == (["reserve saga", "reserve flow"], [])
 
 
 async def test_no_event_compensates_a_saga_step_that_commits_meanwhile(
@@ -249,48 +233,47 @@ async def test_no_event_compensates_a_saga_step_that_commits_meanwhile(
     context = hotels.service.registry.context
 
     async def abort() -> None:
-        with pytest.raises(UnavailableError, match="has just run the step"):
+        with pytest.raises(FlowIdReusedError):
             await hotels.deliver(("saga", TripAborted()))
 
     async with asyncio.TaskGroup() as group, open_unit(context) as unit:
         await context.get(ParticipantRuntime).execute_in_unit(unit, [saga_step("saga")])
         group.create_task(abort(), context=Context())
         await until(lambda: rows(settings.database_url, f"SELECT WHERE ({COUNT_LOCK_WAITERS}) > 0"))
-    await hotels.deliver(("saga", TripAborted()))
     assert (hotels.effects, await hotels.outcomes()) == (["reserve saga"], [])
 
 
-async def test_a_rule_without_an_implementation_stops_the_startup(settings: ServiceSettings) -> None:
-    service = Service[ServiceSettings]("hotels")
-    service.choreography(RULES)
-    with pytest.raises(StartupError, match="reserve-room"):
-        async with service.running(settings):
-            pass
+async def test_a_step_without_its_action_or_compensation_stops_the_startup(settings: ServiceSettings) -> None:
+    for message in ("implement it", "add @never_called.compensate"):
+        join(service := Service("hotels"))
+        if message.startswith("add"):
+            service.action(RESERVE_ROOM)(never_called)
+        with pytest.raises(StartupError, match=message):
+            async with service.running(settings):
+                pass
 
 
-def test_rules_must_be_the_services_own_and_unambiguous() -> None:
-    with pytest.raises(ValueError, match="flights cannot run"):
-        Service[ServiceSettings]("flights").choreography(RULES)
-    with pytest.raises(ValueError, match="two rules on TripAborted"):
-        Service[ServiceSettings]("hotels").choreography([*RULES, RULES[1]])
+async def never_undone(tx: object, result: Reservation) -> None:
+    raise NotImplementedError
 
 
 async def never_called(tx: object, request: RoomRequest) -> Reservation:
     raise NotImplementedError
 
 
-async def test_a_rule_publishes_the_result_of_an_outside_call_without_hooks(settings: ServiceSettings) -> None:
+async def test_a_step_publishes_the_result_of_an_outside_call_without_hooks(settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("hotels")
 
     @service.external_action(RESERVE_ROOM)
     async def reserve(call: ExternalCall, request: RoomRequest) -> Reservation:
         return Reservation(100)
 
-    service.choreography(RULES[:1], coordinator="trips")  # It starts after the action.
+    reserve.compensate(never_undone)
+    join(service)  # It starts after the action.
     async with service.running(settings.model_copy(update={"recovery_min_age_seconds": 0}), background_tasks=False):
         await deliver(service, TRIPS, ("a", TripRequested()))
         await reserve.recover()
-        assert await read_outbox(service, OUTCOMES) == [("a", Outcome("reserved for 100"))]
+        assert await list_outcomes(service) == ["a reserved for 100"]
 
 
 class AlwaysPending(ActionHandler[RoomRequest, Reservation]):
@@ -304,11 +287,11 @@ async def test_a_pending_outcome_is_published_once_after_a_restart(settings: Ser
     service = Service[ServiceSettings]("hotels")
     service.registry.add_action(
         AlwaysPending(lambda: service.registry.context, RESERVE_ROOM, never_called, None, HandlerOptions())
-    )
-    service.choreography(RULES)
+    ).compensate(never_undone)
+    join(service)
     async with service.running(settings, background_tasks=False):
         await deliver(service, TRIPS, ("a", TripRequested()), ("a", TripRequested()), ("b", TripRequested()))
-        assert await read_outbox(service, OUTCOMES) == []
+        assert await list_outcomes(service) == []
     outcomes = {"a": Reservation(70), "b": RejectedError("no rooms", code="sold-out"), "orchestrated": Reservation(1)}
     recorded = [(BarrierKey(key, RESERVE_ROOM.name, Operation.DO), outcome) for key, outcome in outcomes.items()]
     async with service.running(settings, background_tasks=False):
@@ -316,4 +299,4 @@ async def test_a_pending_outcome_is_published_once_after_a_restart(settings: Ser
             async with open_unit(service.registry.context) as unit:
                 for listener in unit.context.get(outcome_listeners):
                     await listener(unit, recorded)
-        assert await read_outbox(service, OUTCOMES) == [("a", Outcome("reserved for 70")), ("b", Outcome("sold-out"))]
+        assert await list_outcomes(service) == ["a reserved for 70", "b sold-out"]

@@ -1,0 +1,79 @@
+"""The lag of the events that a service has read and not handled, which it reports to their publishers.
+
+A failed event leaves its stream for a queue in the subscriber's database, so the stream's offset does not show it. A
+key in that queue is *behind* if it only waits for its turn, or if no event of its type has been handled since it
+arrived. The lag is the age of the third oldest such key, so a poison event or a slow key is no lag.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from sqlalchemy import text
+
+from dockyard.context.framework_context import FrameworkContext
+from dockyard.db.batch_sql import double_arrays, text_arrays
+from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.messaging.redis_streams import RedisStreamsBroker
+from dockyard.messaging.topics import Topic, subscribed_streams
+
+KEYS_MIN = 3
+REPORT_INTERVAL_SECONDS = 4.0
+# Dead letters count only while more arrive. Otherwise backpressure would keep out the event that shows a recovery.
+DEAD_LETTER_SECONDS = 60
+
+SAVE_PROGRESS = text(
+    """
+    INSERT INTO dockyard.queue_progress AS stored
+    SELECT kind, type, now() - make_interval(secs => age) FROM unnest(:kinds, :types, :ages) AS new (kind, type, age)
+     WHERE EXISTS (SELECT FROM dockyard.jobs WHERE kind = new.kind) ORDER BY kind, type
+    ON CONFLICT (kind, type) DO UPDATE SET handled_at = greatest(stored.handled_at, excluded.handled_at)
+    """
+).bindparams(*text_arrays("kinds", "types"), *double_arrays("ages"))
+SELECT_LAG = text(
+    f"""
+    SELECT kind, extract(epoch FROM now() - (array_agg(scheduled_at ORDER BY scheduled_at))[{KEYS_MIN}])::float8
+      FROM (SELECT *, attributes->>'type' AS type FROM dockyard.jobs WHERE kind = ANY(:kinds) AND due_at IS NOT NULL)
+           AS first_of_key LEFT JOIN dockyard.queue_progress USING (kind, type)
+     WHERE (failing_since IS NULL AND NOT parked) OR scheduled_at > coalesce(handled_at, '-infinity')
+     GROUP BY kind, type
+    HAVING count(*) >= {KEYS_MIN}
+       AND (NOT bool_and(parked) OR max(scheduled_at) > now() - interval '{DEAD_LETTER_SECONDS} s')
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("kinds"))
+
+
+class QueueLag:
+    """One replica's measurement of its service's queues of events. Get it with `context.get`."""
+
+    def __init__(self, context: FrameworkContext) -> None:
+        self._context = context
+        self._handled_at: dict[tuple[str, str], float] = {}
+
+    def note_handled(self, queue: str, event_type: str) -> None:
+        """Record that the subscriber of a queue, which is a kind of job, has handled an event."""
+        self._handled_at[queue, event_type] = self._context.clock.monotonic()
+
+    async def run(self, broker: RedisStreamsBroker, queues: Mapping[str, Topic]) -> None:
+        """Report the lag for the topics of some queues, until the task is cancelled."""
+        previous: Mapping[Topic, float] = {}
+        while True:
+            await self._context.clock.sleep(REPORT_INTERVAL_SECONDS)
+            with suppress(UnavailableError, InDoubtError):  # The consumers log an outage.
+                lags = await self.measure(queues)
+                for topic in {*previous, *lags}:
+                    group = topic.consumer_group(self._context.name)
+                    await broker.report_queue_lag(group, subscribed_streams(topic), lags.get(topic, 0.0))
+                previous = lags
+
+    async def measure(self, queues: Mapping[str, Topic]) -> Mapping[Topic, float]:
+        """Share this replica's progress with the others, and return the seconds of lag of each topic that has any."""
+        lags: dict[Topic, float] = {}
+        async with self._context.database.read() as connection:
+            handled, self._handled_at = self._handled_at, {}
+            if handled:
+                kinds, types = map(list, zip(*handled, strict=True))
+                ages = [self._context.clock.monotonic() - at for at in handled.values()]
+                await connection.execute(SAVE_PROGRESS, {"kinds": kinds, "types": types, "ages": ages})
+            for queue, seconds in await connection.execute(SELECT_LAG, {"kinds": list(queues)}):
+                lags[queues[queue]] = max(seconds, lags.get(queues[queue], 0.0))
+        return lags
