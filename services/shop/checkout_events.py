@@ -5,10 +5,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from dockyard import mark_personal
 from shop.events.v1 import events_pb2 as events
 
 if TYPE_CHECKING:
     from dockyard import Transaction
+
+mark_personal(events.OrderPlaced, "ship_to", subject="customer_id")
+mark_personal(events.Checkout, "ship_to", subject="customer_id")
 
 
 class CompletedEvent(Protocol):

@@ -3,12 +3,9 @@
 import os
 from dataclasses import dataclass
 
-from dockyard import Topic, mark_personal
+from dockyard import Topic
 from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
 from shop.events.v1 import events_pb2 as events
-
-mark_personal(events.OrderPlaced, "ship_to", subject="customer_id")
-mark_personal(events.Checkout, "ship_to", subject="customer_id")
 
 # With a Kafka cluster, the order service exports its events, and the inventory service imports deliveries.
 HAS_KAFKA = "DOCKYARD_KAFKA_SERVERS" in os.environ

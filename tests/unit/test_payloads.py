@@ -16,11 +16,11 @@ import pydantic
 import pytest
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.type_pb2 import Field, Option
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 
 from dockyard.errors import InvalidRequestError, RejectedError, UnavailableError, UnknownContractError
 from dockyard.http import RequestBody
-from dockyard.payloads import Codec
+from dockyard.payloads import Codec, describe_exception
 
 
 class Model(BaseModel):
@@ -259,3 +259,9 @@ def test_unset_fields_are_kept_without_the_keys_of_a_dict_or_refused() -> None:
     as_list = pydantic.RootModel[list[Preferences]]
     with pytest.raises(TypeError, match="would lose which fields are set"):
         Codec(as_list, keeps_unset=True).encode(as_list([Preferences()]))
+
+
+def test_a_stored_validation_error_omits_its_input() -> None:
+    with pytest.raises(ValidationError, match="Quay 1") as raised:
+        TypeAdapter(int).validate_python("Quay 1, Oslo")
+    assert "[type=int_parsing, input_type=str]" in describe_exception(raised.value)

@@ -1,7 +1,6 @@
 """The check that postpones a flow's deadline while its answer may only be waiting to be read."""
 
 import asyncio
-import math
 from datetime import UTC, datetime
 
 from sqlalchemy import text
@@ -41,9 +40,8 @@ class UnreadAnswers:
         self._broker = broker
         self._group = topic.consumer_group(context.name)
         self._streams = subscribed_streams(topic)
-        self._broker_failed_at = -math.inf
-        self._obstacle = ""
-        self._first_seen_at = self._last_seen_at = -math.inf
+        # When each recent obstacle was first and last found.
+        self._seen: dict[str, tuple[float, float]] = {}
 
     async def may_include(self, flow_id: str) -> bool:
         """Return whether an event from before a flow's deadline may be at the broker, or is in the retry queue."""
@@ -65,20 +63,22 @@ class UnreadAnswers:
             async with asyncio.timeout(READ_TIMEOUT_SECONDS):
                 unread = await self._broker.read(offsets, 1, 0)
         except (UnavailableError, TimeoutError):
-            self._broker_failed_at = self._clock.monotonic()
             return BROKER_OUTAGE
-        if self._clock.monotonic() - self._broker_failed_at < RECOVERY_SECONDS:
+        if asyncio.get_running_loop().time() - self._broker.failed_at < RECOVERY_SECONDS:
             return BROKER_OUTAGE
+        self._seen.pop(BROKER_OUTAGE, None)
         oldest = min(unread, key=_published_at, default=None)
         return oldest.id if oldest and _published_at(oldest) <= deadline else None
 
     def _measure_seconds(self, obstacle: str) -> float:
         """Return for how long the checks have found this obstacle. A consumer that makes progress changes it."""
         now = self._clock.monotonic()
-        if obstacle != self._obstacle or now - self._last_seen_at > POSTPONEMENT_SECONDS_MAX:
-            self._obstacle, self._first_seen_at = obstacle, now
-        self._last_seen_at = now
-        return now - self._first_seen_at
+        self._seen = {
+            key: (first, last) for key, (first, last) in self._seen.items() if now - last < POSTPONEMENT_SECONDS_MAX
+        }
+        first, _ = self._seen.get(obstacle, (now, now))
+        self._seen[obstacle] = first, now
+        return now - first
 
 
 def _published_at(event: DeliveredEvent) -> datetime:

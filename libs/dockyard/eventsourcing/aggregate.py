@@ -228,7 +228,7 @@ def _find_unstored_change(aggregate: Aggregate) -> str:
     if changed := find_differences(aggregate, aggregate._copy):
         return (
             f"has a change to {', '.join(changed)} that its events do not explain: call `record`, change the state only"
-            " in `apply`, and use nothing there but the event and the state"
+            " in `apply`, and use nothing there but the event and the state; for a cache, use `cached_property`"
         )
     return ""
 

@@ -9,15 +9,18 @@ from sqlalchemy import BigInteger, ColumnElement, Table, column, exists, func, s
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import StartupError, UnavailableError, check_timeout
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
+from dockyard.eventsourcing.position import LAST_POSITION_SQL
 from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
+from dockyard.eventsourcing.table_uses import count_other_uses, describe_other_write
 from dockyard.eventsourcing.tracking import Listeners
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.handlers.watchdog import Invocation, Watchdog
@@ -35,14 +38,16 @@ CATCH_UP_TIMEOUT_SECONDS = 5.0
 
 CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger), schema="dockyard").alias()
 QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"), schema="dockyard").alias()
-# Returns the other projection that the table has belonged to, if any.
-CLAIM_TABLE = text(
-    """
-    WITH claimed AS (
-        INSERT INTO dockyard.projected_tables AS stored VALUES (:table, :projection)
-        ON CONFLICT (name) DO UPDATE SET projection = :projection WHERE stored.projection <> :projection)
-    SELECT projection FROM dockyard.projected_tables WHERE name = :table AND projection <> :projection
-    """
+# A table changes its owner only if that has not read any event.
+CLAIM_TABLES = text(
+    f"""
+    INSERT INTO dockyard.projected_tables AS stored SELECT unnest(:tables), CAST(:name AS text), {LAST_POSITION_SQL}
+    ON CONFLICT (name) DO UPDATE SET projection = excluded.projection
+     WHERE NOT EXISTS (SELECT FROM dockyard.projections WHERE name = stored.projection AND sequence > 0)
+    """  # noqa: S608  (a constant)
+).bindparams(*text_arrays("tables"))
+SELECT_OWNERS = text("SELECT * FROM dockyard.projected_tables WHERE name = ANY(:tables)").bindparams(
+    *text_arrays("tables")
 )
 
 
@@ -75,6 +80,8 @@ class Projection:
         self.function = function
         self._applier = applier
         self._get_context = get_context
+        # The last position in the event store when the projection first started.
+        self._declared_at = 0
 
     async def catch_up(self, position: int | None = None, *, timeout_seconds: float = CATCH_UP_TIMEOUT_SECONDS) -> None:
         """Wait until the read model includes earlier writes (read-your-writes consistency).
@@ -129,22 +136,22 @@ class Projection:
                 worse (code `rebuild-incomplete`): the handler fails on more aggregates, or leaves a filled table empty.
         """
         context = self._get_context()
-        names = [context.database.engine.dialect.identifier_preparer.format_table(item) for item in self.tables]
-        url = context.settings.database_url
+        names, url = self._format_tables(), context.settings.database_url
         rebuilder = ProjectionRebuilder(url, self.name, self._classes, names, self._apply, context.clock)
         return await rebuilder.resume(key, force=force)
 
     async def open(self, context: FrameworkContext) -> None:
         """Start the projector. Raises `StartupError` if it would apply events to another projection's rows."""
-        for item in self.tables:
-            values = {"table": item.fullname, "projection": self.name}
-            async with context.database.transaction() as connection:
-                previous = await connection.scalar(CLAIM_TABLE, values)
-                if previous and await connection.session.scalar(select(exists().select_from(item))):
-                    raise StartupError(
-                        f"the projection {self.name} would apply all events again to {item.fullname}, which {previous}"
-                        f' has filled: keep `name="{previous}"` and rebuild it, or use a new table'
-                    )
+        values = {"tables": sorted({item.fullname for item in self.tables}), "name": self.name}
+        async with context.database.transaction() as connection:
+            await connection.execute(CLAIM_TABLES, values)
+            owners = await connection.execute(SELECT_OWNERS, values)
+            if taken := next((row for row in owners if row.projection != self.name), None):
+                raise StartupError(
+                    f"the projection {self.name} would apply all events again to {taken.name}:"
+                    f' keep `name="{taken.projection}"` and rebuild it, or use a new table'
+                )
+        self._declared_at = min(row.declared_at for row in owners)
         projector = context.get(self._create_projector)
         context.add_task(projector.run)
         for cls in self._classes.values():
@@ -155,11 +162,26 @@ class Projection:
             context.database,
             self.name,
             self._classes,
-            self._apply,
+            self._apply_live,
             context.clock,
             lambda: context.membership.is_leader(self.name),
             guard=context.get(Suspects).guard,
         )
+
+    def _format_tables(self) -> list[str]:
+        preparer = self._get_context().database.engine.dialect.identifier_preparer
+        return [preparer.format_table(item) for item in self.tables]
+
+    async def _apply_live(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
+        """Apply events. For those that an earlier projection may have applied, refuse writes to other tables."""
+        if events[0].position > self._declared_at:
+            await self._apply(connection, events)
+            return
+        uses = await count_other_uses(connection, self._format_tables())
+        await self._apply(connection, events)
+        await connection.flush()
+        if used := await count_other_uses(connection, self._format_tables()) - uses:
+            raise RuntimeError(describe_other_write(self.name, min(used)))
 
     async def _apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         recorded = [to_recorded(self._classes[event.stream_type], event) for event in events]

@@ -14,7 +14,6 @@ ADR 8.
 """
 
 import re
-from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
@@ -36,6 +35,7 @@ from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.projection_updater import LIVE_PREFIX, ProjectionHandler, ProjectionUpdater, with_prefix
 from dockyard.eventsourcing.store import StoredEvent
+from dockyard.eventsourcing.table_uses import count_other_uses, describe_other_write
 from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
 
@@ -58,7 +58,7 @@ log = get_logger(__name__)
 # Finds tables as the service's other connections do. `is_shadowing` is true if the unqualified name means another one.
 LOCATE_TABLES = text(
     """
-    SELECT CAST(pg_class.oid AS bigint) AS oid, quote_ident(nspname) AS schema, quote_ident(relname) AS name,
+    SELECT quote_ident(nspname) AS schema, quote_ident(relname) AS name,
            quote_ident(nspname) || '.' || quote_ident(relname) AS full_name,
            coalesce(to_regclass(quote_ident(relname)) <> pg_class.oid, false) AS is_shadowing
       FROM unnest(:tables) WITH ORDINALITY AS wanted (name, place)
@@ -66,16 +66,6 @@ LOCATE_TABLES = text(
      ORDER BY place
     """
 ).bindparams(*text_arrays("tables"))
-# How often the open transaction has written each table that is not a copy, including in statements that failed. For the
-# live tables of the read model, reads count too.
-COUNT_TABLE_USES = text(
-    """
-    SELECT schemaname || '.' || relname, is_live,
-           n_tup_ins + n_tup_upd + n_tup_del + is_live::int * (seq_scan + coalesce(idx_scan, 0))
-      FROM pg_stat_xact_user_tables, LATERAL (SELECT relid = ANY(CAST(:oids AS oid[])) AS is_live) AS flag
-     WHERE NOT starts_with(schemaname, :prefix) AND NOT starts_with(schemaname, 'pg_temp')
-    """
-)
 # Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
 LOCK_LIVE_CHECKPOINT = text(
     """
@@ -105,11 +95,12 @@ COPY_CHECKPOINT = """
     INSERT INTO dockyard.projections AS serving (name, sequence) SELECT name, sequence FROM {prefix}projections
     ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
 """
-# Selects one of the streams that only the rebuild cannot apply, and their number.
+# Selects one of the streams of which the rebuild has applied less than the live projection, and their number.
 SELECT_NEW_FAILURE = """
     SELECT stream_id, reason, count(*) OVER () AS streams FROM {prefix}quarantined_streams AS copy
       JOIN dockyard.projections AS serving ON name = projection AND from_position <= sequence
-     WHERE NOT EXISTS (SELECT FROM dockyard.quarantined_streams WHERE (projection, stream_id) = (name, copy.stream_id))
+     WHERE NOT EXISTS (SELECT FROM dockyard.quarantined_streams
+                        WHERE (projection, stream_id) = (name, copy.stream_id) AND from_position <= copy.from_position)
      ORDER BY from_position LIMIT 1
 """
 DELETE_QUARANTINE = text("DELETE FROM dockyard.quarantined_streams WHERE projection = :view")
@@ -235,25 +226,21 @@ class ProjectionRebuilder:
 
     async def _apply_to_copies(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         """Call the handler, and fail if it bypassed the copies: they would be incomplete, or events count twice."""
-        uses = await self._count_table_uses(connection)
+        live = [table.full_name for table in self._tables]
+        copies = [f"{self._schema}.{table.name}" for table in self._tables]
+        uses = await count_other_uses(connection, copies, live)
         try:
             async with connection.savepoint():
                 await self._apply(connection, events)
         finally:
-            if not connection.is_closed and (used := await self._count_table_uses(connection) - uses):
-                name, is_live = min(used)
-                problem = (
-                    "used a live table during the rebuild: leave the schema out of its SQL, or run that SQL through"
-                    " the session"
-                    if is_live
-                    else f"writes {name}, in which a rebuild would count all events twice: add it to `tables`"
-                )
-                raise _RebuildRefusedError(f"the handler of {self._projection} {problem}", code="rebuild-not-allowed")
-
-    async def _count_table_uses(self, connection: Connection) -> Counter[tuple[str, bool]]:
-        values = {"oids": [table.oid for table in self._tables], "prefix": SCHEMA_PREFIX}
-        rows = await connection.execute(COUNT_TABLE_USES, values)
-        return Counter({(name, is_live): count for name, is_live, count in rows})
+            if not connection.is_closed and (used := await count_other_uses(connection, copies, live) - uses):
+                message = describe_other_write(self._projection, min(used))
+                if used.keys() & live:
+                    message = (
+                        f"the handler of {self._projection} used a live table during the rebuild: leave the schema out"
+                        " of its SQL, or run that SQL through the session"
+                    )
+                raise _RebuildRefusedError(message, code="rebuild-not-allowed")
 
     async def _find_loss(self, connection: Connection) -> str:
         """Describe what the copies lack although the live tables have it, if anything."""
@@ -340,14 +327,15 @@ class ProjectionRebuilder:
         """
         await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
         await updater.advance_within(connection)
-        if not force and (loss := await self._find_loss(connection)):
+        loss = await self._find_loss(connection)
+        if not await connection.count(with_prefix(COPY_CHECKPOINT, self._prefix)):
+            return False
+        if not force and loss:
             raise _RebuildRefusedError(
                 f"the rebuild of {self._projection} was discarded, because {loss}: correct the handler, or pass"
                 " `--force` to replace the read model anyway",
                 code="rebuild-incomplete",
             )
-        if not await connection.count(with_prefix(COPY_CHECKPOINT, self._prefix)):
-            return False
         await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
         await connection.execute(with_prefix(COPY_QUARANTINE, self._prefix))
         await self._run_step(connection, "swap", attempt_id)

@@ -1,6 +1,6 @@
 """The comparison of an aggregate with a copy that only events have changed."""
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 from contextlib import suppress
 from enum import Enum
@@ -45,14 +45,25 @@ def _is_equal(left: Any, right: Any, seen: dict[int, object]) -> bool:
 
 def _list_parts(value: Any) -> Mapping[Any, Any] | None:
     if isinstance(value, defaultdict) and value.default_factory:  # Reading a missing key adds it.
-        return {key: item for key, item in value.items() if not _is_equal(item, value.default_factory(), {})}
+        value = {key: item for key, item in value.items() if not _is_equal(item, value.default_factory(), {})}
     if isinstance(value, Mapping):
-        return value
+        return {_to_key(key): item for key, item in value.items()}
+    if isinstance(value, set | frozenset):
+        return Counter(map(_to_key, value))
     if isinstance(value, list | tuple | deque):
         return dict(enumerate(value))
     if is_model(type(value)):
         return field_values(value)
-    has_equality = any("__eq__" in vars(cls) for cls in type(value).__mro__ if cls is not object)
-    if not has_equality and not isinstance(value, type | Enum | None):
+    if _lacks_equality(value):
         return {"type": type(value), "state": value.__getstate__()}
     return None
+
+
+def _to_key(value: object) -> object:
+    return type(value) if _lacks_equality(value) else value
+
+
+def _lacks_equality(value: object) -> bool:
+    """Return whether an object would differ from its copy, because its class compares by identity."""
+    has_equality = any("__eq__" in vars(cls) for cls in type(value).__mro__ if cls is not object)
+    return not has_equality and not isinstance(value, type | Enum | None)

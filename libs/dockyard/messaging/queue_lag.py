@@ -18,8 +18,9 @@ from dockyard.messaging.topics import Topic, subscribed_streams
 
 KEYS_MIN = 3
 REPORT_INTERVAL_SECONDS = 4.0
-# Dead letters count only while more arrive. Otherwise backpressure would keep out the event that shows a recovery.
-DEAD_LETTER_SECONDS = 60
+# Dead letters stop counting after this long without a further one. Otherwise backpressure would keep out the event that
+# shows a recovery.
+PAUSE_SECONDS_MAX = 60
 
 SAVE_PROGRESS = text(
     """
@@ -31,13 +32,19 @@ SAVE_PROGRESS = text(
 ).bindparams(*text_arrays("kinds", "types"), *double_arrays("ages"))
 SELECT_LAG = text(
     f"""
+    WITH first_of_key AS (
+        SELECT *, attributes->>'type' AS type FROM dockyard.jobs WHERE kind = ANY(:kinds) AND due_at IS NOT NULL
+    ), behind AS (
+        SELECT kind, type, parked, scheduled_at,
+               lead(scheduled_at, 1, now()) OVER (PARTITION BY kind, type ORDER BY scheduled_at) - scheduled_at AS pause
+          FROM first_of_key LEFT JOIN dockyard.queue_progress USING (kind, type)
+         WHERE (failing_since IS NULL AND NOT parked) OR scheduled_at > coalesce(handled_at, '-infinity')
+    ), with_pauses AS (
+        SELECT *, max(pause) OVER (PARTITION BY kind, type ORDER BY scheduled_at DESC) AS longest_pause FROM behind
+    )
     SELECT kind, extract(epoch FROM now() - (array_agg(scheduled_at ORDER BY scheduled_at))[{KEYS_MIN}])::float8
-      FROM (SELECT *, attributes->>'type' AS type FROM dockyard.jobs WHERE kind = ANY(:kinds) AND due_at IS NOT NULL)
-           AS first_of_key LEFT JOIN dockyard.queue_progress USING (kind, type)
-     WHERE (failing_since IS NULL AND NOT parked) OR scheduled_at > coalesce(handled_at, '-infinity')
-     GROUP BY kind, type
-    HAVING count(*) >= {KEYS_MIN}
-       AND (NOT bool_and(parked) OR max(scheduled_at) > now() - interval '{DEAD_LETTER_SECONDS} s')
+      FROM with_pauses WHERE NOT parked OR longest_pause < interval '{PAUSE_SECONDS_MAX} s'
+     GROUP BY kind, type HAVING count(*) >= {KEYS_MIN}
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("kinds"))
 

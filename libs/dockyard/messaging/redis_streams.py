@@ -6,7 +6,9 @@ Every key has one writer, so that each service can have a Redis user with its ow
 and its metadata, and each consumer group writes its offset, its verification request and its lag. See ADR 7.
 """
 
+import asyncio
 import hashlib
+import math
 import secrets
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -100,9 +102,13 @@ class RedisStreamsBroker:
     Args:
         redis: The client, which `close` closes.
         namespace: Prefix of every key. Brokers with different namespaces do not see each other's events.
+
+    Attributes:
+        failed_at: The event loop's time of the last operation that has failed.
     """
 
     def __init__(self, redis: Redis, namespace: str) -> None:
+        self.failed_at = -math.inf
         self._redis = redis
         self._stream_prefix = STREAM_PREFIX.format(namespace)
         self._metadata_prefix = METADATA_PREFIX.format(namespace)
@@ -322,6 +328,7 @@ class RedisStreamsBroker:
         except (StartupError, UnavailableError):
             raise
         except Exception as error:
+            self.failed_at = asyncio.get_running_loop().time()
             message = f"{describe_server(self._redis)} cannot be used: {str(error).rstrip('.') or type(error).__name__}"
             raise UnavailableError(message, code="broker-unavailable") from error
 

@@ -38,7 +38,7 @@ HAS_COORDINATOR = text("SELECT EXISTS (SELECT FROM dockyard.barrier WHERE transa
 
 
 class RegisteredAction(ABC, Generic[RequestT, ResultT]):
-    """A service's implementation of an `Action`, which coordinators, choreography rules and its own API can run.
+    """A service's implementation of an `Action`, which coordinators, choreographies and its own API can run.
 
     `ActionHandler` runs an action in a transaction, and `ExternalActionHandler` one that calls an outside system.
 

@@ -151,7 +151,7 @@ class ServiceRegistry(Generic[S]):
         """Check the declarations and the schema, and open the resources in order. They are closed on exit."""
         if self._context is not None:
             raise RuntimeError(f"the service {self.name} is already running in this process")
-        self._complete_choreographies()
+        self.complete_choreographies()
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
                 self.check_personal_data()
@@ -248,7 +248,7 @@ class ServiceRegistry(Generic[S]):
         self.messaging.add_subscription(Subscription(topic, events, tracker.handle, None, lambda: handlers))
         self.add_resource(lambda context: tracker.open(context, self.messaging.broker))
 
-    def _complete_choreographies(self) -> None:
+    def complete_choreographies(self) -> None:
         """Check that the service has joined with all of its steps, and give its trackers the coordinator's APIs."""
         tracked = [tracker.choreography for tracker in self.trackers]
         for choreography in (*tracked, *(choreography for choreography, _ in self._joined)):

@@ -533,8 +533,8 @@ class Service(Generic[S]):
         Args:
             of: The aggregate class, or classes, whose events the handler gets.
             tables: All SQLAlchemy models or tables that the handler writes. Only an erasure may write them too,
-                because a rebuild replaces them. A rebuild is refused if the handler writes any other table.
-            name: The name of the checkpoint. Defaults to the function's name. A new name needs empty tables.
+                because a rebuild replaces them. A replay of old events fails if it writes any other table.
+            name: The name of the checkpoint. Defaults to the function's name. A new name needs new tables.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
         """
         return lambda handler: self._add_projection(name, of, tables, handler, for_each_event(handler, timeout_seconds))

@@ -43,7 +43,9 @@ KINDS = {
         f"pass the old name as `name=` in the class statement; {_TWO_RELEASES}",
     ),
     "stored event": _Kind(
-        "SELECT FROM dockyard.events WHERE stream_type || ':' || type = :name",
+        # A large store is assumed to have the event, because a search would time out.
+        "SELECT WHERE pg_sequence_last_value('dockyard.events_sequence_seq') > 1000000"
+        " UNION ALL SELECT FROM dockyard.events WHERE stream_type || ':' || type = :name",
         f"keep the old name with `@event(NAME)`; {_TWO_RELEASES}",
     ),
     "choreography": _Kind(
@@ -77,16 +79,25 @@ async def register_names(database: Database, declared: Collection[StoredName]) -
     previous = {(row.kind, row.name) for row in rows if row.is_current}
     if names == previous:
         return
-    known = {(row.kind, row.name) for row in rows}
-    added = {item.kind: item.name for item in declared if not item.is_explicit and (item.kind, item.name) not in known}
+    # Unfinished flows need their steps, so for a choreography even a rollback is a change.
+    known = {(row.kind, row.name) for row in rows if row.is_current or row.kind != "choreography"}
+    added = {
+        _scope_of(kind, name): name
+        for kind, name, is_explicit in declared
+        if not is_explicit and (kind, name) not in known
+    }
     async with database.transaction() as connection:
         for kind, name in sorted(previous - names):
-            if kind in added and await connection.scalar(text(f"SELECT EXISTS ({KINDS[kind].state})"), {"name": name}):
-                raise StartupError(
-                    f"the {kind} {name} has stored state, but this release has {added[kind]} instead:"
-                    f" {KINDS[kind].remedy}"
-                )
+            new = added.get(_scope_of(kind, name))
+            if new and await connection.scalar(text(f"SELECT EXISTS ({KINDS[kind].state})"), {"name": name}):
+                remedy = KINDS[kind].remedy
+                raise StartupError(f"the {kind} {name} has stored state, but this release has {new} instead: {remedy}")
         await connection.execute(LOCK)
         await connection.execute(RETIRE_NAMES)
         values = {"kinds": [item.kind for item in declared], "names": [item.name for item in declared]}
         await connection.execute(INSERT_NAMES, values)
+
+
+def _scope_of(kind: str, name: str) -> tuple[str, str]:
+    """Return what a renamed declaration keeps: its kind, and for an event its aggregate or topic."""
+    return kind, name.rpartition(":")[0] if kind.endswith("event") else ""

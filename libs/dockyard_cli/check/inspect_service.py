@@ -85,6 +85,7 @@ def _inspect(task: InspectionTask) -> InspectionReport:
         problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]
     try:
         service.registry.check_personal_data()
+        service.registry.complete_choreographies()
     except (StartupError, TypeError) as error:
         return InspectionReport(contracts, topics, problems, [CheckFinding(f"{task.service}: startup", str(error))])
     return InspectionReport(contracts, topics, problems, [])

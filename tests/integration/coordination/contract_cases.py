@@ -165,10 +165,10 @@ def _redeliver_after_settling(harness: CoordinationHarness, order_id: str) -> No
 
 
 def _event_ids_by_type(harness: CoordinationHarness, order_id: str) -> dict[str, set[bytes]]:
-    """Return the ids of an order's events, grouped by event type."""
+    """Return the ids of an order's events, grouped by topic and type."""
     event_ids: dict[str, set[bytes]] = {}
     for fields in harness.messages(order_id):
-        event_ids.setdefault(fields[b"type"].decode(), set()).add(fields[b"id"])
+        event_ids.setdefault((fields[b"topic"] + b":" + fields[b"type"]).decode(), set()).add(fields[b"id"])
     return event_ids
 
 
@@ -278,7 +278,7 @@ def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service
     """Wait until an order cannot progress further without the stopped service, or is abandoned in naive mode."""
     if coordination == "choreographed":
         previous = [events_pb2.OrderPlaced, *(step.completed for step in STEPS)][PARTICIPANTS.index(service)]
-        pending_event = codec_for(previous).name
+        pending_event = f"checkouts:{codec_for(previous).name}"
         is_published = wait_until(
             lambda: pending_event in _event_ids_by_type(harness, order_id), SystemClock(), OUTCOME_TIMEOUT_SECONDS
         )

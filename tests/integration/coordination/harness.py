@@ -434,7 +434,8 @@ class CoordinationHarness:
                 entries: Any = self.redis.xrange(
                     STREAM_PREFIX.format(self.platform.redis_namespace) + stream_for(topic.name, source, order_id)
                 )
-                messages += [fields for _, fields in entries if fields[b"subject"] == order_id.encode()]
+                own = [fields for _, fields in entries if fields[b"subject"] == order_id.encode()]
+                messages += [fields | {b"topic": topic.name.encode()} for fields in own]
         return messages
 
     def publish(self, event: OutgoingEvent) -> None:

@@ -123,8 +123,7 @@ def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
 
 def _choreography_crash_points() -> Iterator[CrashScenario]:
     for service in MESSAGING_SERVICES:
-        group = f"{service}-orders" if service == PARTICIPANTS[0] else f"{service}-checkouts"
-        names = [f"consumer.{phase}-commit:{group}" for phase in ("before", "after")]
+        names = [f"consumer.{phase}-commit:{service}-checkouts" for phase in ("before", "after")]
         names += [BEFORE_PUBLISH, AFTER_PUBLISH]
         if service == "payment":
             names += COMMIT_FAILPOINTS["payment"]

@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 import pytest
+from sqlalchemy import MetaData, Table
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import Aggregate, ConflictError, RecordedEvent, RejectedError, Service, StartupError, Transaction
@@ -81,7 +82,8 @@ class Ledger(Aggregate, events=[InvoiceSent]):
         return self.id.upper()
 
     def apply(self, event: InvoiceSent) -> None:
-        self.entries[event.amount].append(Entry(self, event.amount))
+        self.entries[event.amount].append(entry := Entry(self, event.amount))
+        self.latest = {entry}, {entry: 1}
 
 
 async def test_reading_unusual_state_is_no_change(trips: TripService) -> None:
@@ -151,6 +153,18 @@ async def test_a_filled_table_belongs_to_one_projection(url: str) -> None:
         with pytest.raises(StartupError, match='keep `name="trip_view"`'):
             async with run_service(service, url):
                 pass
-    await trips.rows("TRUNCATE trip_rows, stop_rows")
-    async with run_service(service, url):
-        pass
+
+
+async def test_a_new_projection_does_not_replay_events_into_a_table_that_it_omits(trips: TripService) -> None:
+    await book(trips, "a", 1)
+    await trips.rows("CREATE TABLE new_rows ()")
+    service = Service("trips")
+
+    @service.projection(of=Trip, tables=[Table("new_rows", MetaData())], name="new_view")
+    async def new_view(session: AsyncSession, event: RecordedEvent) -> None:
+        session.add(EventCount(type=str(event.position), count=-1))
+
+    async with run_service(service, trips.url, background_tasks=True):
+        await new_view.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    assert "add it to `tables`" in str(await trips.rows("SELECT reason FROM dockyard.quarantined_streams"))
+    assert not await trips.rows("SELECT FROM event_counts WHERE count < 0")

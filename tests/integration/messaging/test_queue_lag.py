@@ -34,8 +34,10 @@ async def test_dead_letters_are_lag_only_while_more_arrive(harness: MessagingHar
     await rows(harness.url, "UPDATE dockyard.jobs SET parked = true, scheduled_at = now() - interval '1 hour'")
     assert not await lag.measure(QUEUES)
     await consume(harness, "d", fails=True)
+    assert not await lag.measure(QUEUES)
+    await consume(harness, "ef", fails=True)
     await rows(harness.url, "UPDATE dockyard.jobs SET parked = true")
-    assert (await lag.measure(QUEUES))[TOPIC] >= 3600
+    assert (await lag.measure(QUEUES))[TOPIC] < 3600
 
 
 async def test_the_publisher_adopts_a_reported_lag(harness: MessagingHarness) -> None:

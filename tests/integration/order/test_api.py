@@ -125,13 +125,13 @@ async def test_events_are_published_on_both_topics(url: str, clean_redis: str) -
         broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
         event_types: list[str] = []
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            while len(event_types) < 2:
+            while len(event_types) < 3:
                 deliveries = await broker.read(dict.fromkeys(published_streams("order", TOPICS), 0), 10, 1)
                 event_types = [
                     delivery.type.rpartition(".")[2] for delivery in deliveries if delivery.subject == order_id
                 ]
         await broker.close()
-    assert sorted(event_types) == ["CheckoutAborted", "OrderPlaced"]
+    assert sorted(event_types) == ["CheckoutAborted", "OrderPlaced", "OrderPlaced"]
 
 
 async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -> None:

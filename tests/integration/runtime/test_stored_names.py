@@ -1,5 +1,6 @@
 """Tests that the start refuses a release which renames a declaration with stored state, and no other release."""
 
+from contextlib import nullcontext
 from dataclasses import make_dataclass
 
 import pytest
@@ -15,28 +16,31 @@ STATE = {
     "schedule": ("old", "jobs (kind, key) VALUES ('schedule:old', '')"),
     "projection": ("old", "projections VALUES ('old', 1)"),
     "aggregate": ("Old", "event_streams VALUES ('a', 1, 'Old')"),
-    "stored event": ("Trip:Old", "events VALUES (DEFAULT, 'a', 1, 'Old', '{}', '', now(), 'Trip')"),
+    "stored event": ("Old", "events VALUES (DEFAULT, 'a', 1, 'Old', '{}', '', now(), 'Trip')"),
     "choreography": ("stay (old)", "tracked_choreographies VALUES ('a', 'stay', '', 'running', now(), now(), now())"),
-    "event": ("trips:Old", "deferred_events VALUES ('a', '', 'do', 'trips:Old', '', '')"),
+    "event": ("Old", "deferred_events VALUES ('a', '', 'do', 'Trip:Old', '', '')"),
 }
 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_only_a_rename_with_state_is_refused(make_database: DatabaseFactory, kind: str) -> None:
     url, (old, state) = await make_database("names", seed_sql=["SELECT 1"]), STATE[kind]
-    database = Database(url, 1, "test")
+    database, prefix = Database(url, 1, "test"), "Trip:" if kind.endswith("event") else ""
 
     async def release(*names: str, is_explicit: bool = False) -> None:
-        await register_names(database, [StoredName(kind, name, is_explicit) for name in names])
+        await register_names(database, [StoredName(kind, prefix + name, is_explicit) for name in names])
 
     await release("unused")
     await release(old)
     await rows(url, f"INSERT INTO dockyard.{state}")
     for _ in range(2):
-        with pytest.raises(StartupError, match="has stored state, but this release has new instead"):
+        with pytest.raises(StartupError, match=f"has stored state, but this release has {prefix}new instead"):
             await release("new")
-    for names in ([old, "added"], ["added"], ["added", "later"], [old], ["later"], [old]):
+    for names in ([old, "added"], ["added"], ["added", "later"], [old]):
         await release(*names)
+    with pytest.raises(StartupError) if kind == "choreography" else nullcontext():
+        await release("unused")
+    await release(old)
     await release("new", is_explicit=True)
     await database.close()
 

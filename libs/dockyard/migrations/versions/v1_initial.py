@@ -263,8 +263,14 @@ EVENT_SOURCING = (
     END
     $$
     """,
-    # The projection that has filled each table of a read model.
-    'CREATE TABLE dockyard.projected_tables (name text COLLATE "C" PRIMARY KEY, projection text COLLATE "C" NOT NULL)',
+    # The projection that fills each table of a read model, and the last event position when it began to.
+    """
+    CREATE TABLE dockyard.projected_tables (
+        name text COLLATE "C" PRIMARY KEY,
+        projection text COLLATE "C" NOT NULL,
+        declared_at bigint NOT NULL
+    )
+    """,
     # A rebuild copies these two tables into one schema with a read model's, so their indexes have a prefix.
     """
     CREATE TABLE dockyard.projections (

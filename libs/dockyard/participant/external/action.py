@@ -77,7 +77,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     `cancel_pending`. The saga then waits. A try, confirm, cancel or compensation cannot be pending.
 
     TCC and two-phase commit both need `try_`, `confirm` and `cancel`, because an outside system cannot join a prepared
-    transaction. In a choreography, the rule's event is published when the result is committed.
+    transaction. In a choreography, the step's event is published when the result is committed.
 
     Attributes:
         function: The decorated function, which a unit test can call.

@@ -24,7 +24,9 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class OrderPlaced(_message.Message):
-    """An order was accepted. The Order events use the topic "orders", with the order ID as the subject."""
+    """An order was accepted. The Order events use the topic "orders", with the order ID as the subject.
+    A second OrderPlaced, on the topic "checkouts", starts a choreographed checkout. Only it has the fields for that.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 

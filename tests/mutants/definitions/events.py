@@ -1,0 +1,60 @@
+"""Deliberate bugs in choreographies, aggregates, rebuilds and lag, for mutation testing."""
+
+from tests.mutants.mutant import Mutant
+
+FLOWS = "tests/integration/choreography/test_flows.py"
+MISTAKES = "tests/integration/eventsourcing/test_mistakes.py"
+
+MUTANTS = (
+    Mutant(
+        "a second flow with one id is started",
+        "libs/dockyard/choreography/tracker.py",
+        "reused := Counter(ids)",
+        "reused := Counter()",
+        (f"{FLOWS}::test_an_id_starts_only_one_flow",),
+    ),
+    Mutant(
+        "a late success completes an aborted flow",
+        "libs/dockyard/choreography/tracker.py",
+        "elif row.status in {ABORTED, ENDED}:",
+        "elif row.status == ENDED:",
+        (f"{FLOWS}::test_a_rejected_success_aborts_the_flow_and_each_hook_runs_once",),
+    ),
+    Mutant(
+        "a deadline ignores unread answers",
+        "libs/dockyard/choreography/tracker.py",
+        "self._deadline, must_wait)",
+        "self._deadline)",
+        (f"{FLOWS}::test_a_deadline_waits_for_unread_answers_within_a_bound",),
+    ),
+    Mutant(
+        "a rejected handler's change to an aggregate reaches its group",
+        "libs/dockyard/eventsourcing/aggregate.py",
+        "|= bool(_find_unstored_change(aggregate))",
+        "|= False",
+        (f"{MISTAKES}::test_a_rejected_handlers_assignment_does_not_reach_the_rest_of_its_group",),
+    ),
+    Mutant(
+        "a transaction's events are stored stream by stream",
+        "libs/dockyard/eventsourcing/store.py",
+        "item[2].order",
+        "0",
+        (f"{MISTAKES}::test_events_are_stored_in_the_order_in_which_they_were_recorded",),
+    ),
+    Mutant(
+        "an incomplete rebuild goes live",
+        "libs/dockyard/eventsourcing/rebuild.py",
+        "if not force and",
+        "if False and",
+        (f"{MISTAKES}::test_a_rebuild_that_fails_on_old_events_goes_live_only_by_force",),
+    ),
+    Mutant(
+        "a poison event counts as lag",
+        "libs/dockyard/messaging/queue_lag.py",
+        "KEYS_MIN = 3",
+        "KEYS_MIN = 1",
+        (
+            "tests/integration/messaging/test_queue_lag.py::test_several_failing_keys_are_lag_until_any_replica_handles_an_event",
+        ),
+    ),
+)
