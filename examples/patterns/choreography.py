@@ -26,7 +26,7 @@ CHECKOUT = Choreography("checkout", starter="order", steps=[DEDUCT, CHARGE])
 order, payment = Service("order"), Service("payment")
 order.join(CHECKOUT, DEDUCT)
 payment.join(CHECKOUT, CHARGE)
-checkouts = order.track(CHECKOUT, timeout_seconds=30)  # If a step takes longer, all steps are compensated.
+checkouts = order.track(CHECKOUT, timeout_seconds=30)  # If a step takes longer, the flow is aborted.
 
 stock = Table("stock", MetaData(), Column("sku", Text, primary_key=True), Column("available", Integer))
 shipments = Table("shipments", stock.metadata, Column("order_id", Text, primary_key=True))

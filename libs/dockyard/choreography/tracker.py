@@ -326,7 +326,7 @@ class ChoreographyTracker:
         if not row.is_overdue:
             self._set_timers(tx.unit, [row])
         elif row.status == ABORTED:
-            await _park(tx, stall)
+            await _park(tx, f"{stall}; look for a dead letter, or a participant that is down or has not joined")
         elif row.status == WAITING:
             await self._abort_or_park(tx, WAIT_TIMED_OUT, f"timed out waiting for {row.waits_for}")
         else:

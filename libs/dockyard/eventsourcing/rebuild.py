@@ -133,6 +133,10 @@ class RebuildProgress:
 class _RebuildRefusedError(UnavailableError):
     """An error for a rebuild whose copies must not go live. As an `UnavailableError`, it quarantines no stream."""
 
+    def __init__(self, conflict: ConflictError) -> None:
+        super().__init__(conflict.message)
+        self.conflict = conflict
+
 
 class ProjectionRebuilder:
     """A resumable job that rebuilds one read model from the event store while the old one serves queries.
@@ -187,7 +191,7 @@ class ProjectionRebuilder:
                 async with database.transaction() as connection:  # A corrected handler must start from the first event.
                     await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
                     await self._run_step(connection, "discard", attempt_id)
-                raise ConflictError(error.message, code=error.code) from error
+                raise error.conflict from None
             except (DependentObjectsStillExistError, InsufficientPrivilegeError) as error:
                 detail = " ".join(filter(None, (error.args[0], error.detail)))
                 raise ConflictError(
@@ -240,7 +244,7 @@ class ProjectionRebuilder:
                         f"the handler of {self._projection} used a live table during the rebuild: leave the schema out"
                         " of its SQL, or run that SQL through the session"
                     )
-                raise _RebuildRefusedError(message, code="rebuild-not-allowed")
+                raise _RebuildRefusedError(ConflictError(message, code="rebuild-not-allowed"))
 
     async def _find_loss(self, connection: Connection) -> str:
         """Describe what the copies lack although the live tables have it, if anything."""
@@ -251,7 +255,7 @@ class ProjectionRebuilder:
         for table in self._tables:
             copy = f"{self._schema}.{table.name}"
             if await connection.scalar(text(f"SELECT EXISTS (TABLE {table.full_name}) AND NOT EXISTS (TABLE {copy})")):
-                return f"its handler leaves {table.name} empty"
+                return f"its handler leaves the table {table.name} empty"
         return ""
 
     async def _claim(self, database: Database, attempt_id: str) -> bool:
@@ -331,11 +335,11 @@ class ProjectionRebuilder:
         if not await connection.count(with_prefix(COPY_CHECKPOINT, self._prefix)):
             return False
         if not force and loss:
-            raise _RebuildRefusedError(
+            message = (
                 f"the rebuild of {self._projection} was discarded, because {loss}: correct the handler, or pass"
-                " `--force` to replace the read model anyway",
-                code="rebuild-incomplete",
+                " `--force` to replace the read model anyway"
             )
+            raise _RebuildRefusedError(ConflictError(message, code="rebuild-incomplete"))
         await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
         await connection.execute(with_prefix(COPY_QUARANTINE, self._prefix))
         await self._run_step(connection, "swap", attempt_id)

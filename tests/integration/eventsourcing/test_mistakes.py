@@ -126,7 +126,7 @@ async def test_a_rebuild_that_fails_on_old_events_goes_live_only_by_force(trips:
     assert (await rebuild(trips.counts, "no worse")).quarantined_streams == 2
 
 
-@pytest.mark.parametrize("message", ["writes public.event_counts", "leaves trip_rows empty"])
+@pytest.mark.parametrize("message", ["writes public.event_counts", "table trip_rows empty"])
 async def test_a_rebuild_that_writes_the_wrong_tables_is_refused(trips: TripService, message: str) -> None:
     service = Service("trips")
 

@@ -75,8 +75,8 @@ async def test_a_stalled_compensation_is_parked_until_an_event_arrives(
     order_id = await orders.place()
     await stall(orders, order_id)
     await stall(orders, order_id)
-    reason = "timed out waiting for the next event after CheckoutAborted"
-    assert await parked_reason(orders, order_id) == reason
+    reason = await parked_reason(orders, order_id)
+    assert reason.startswith("timed out waiting for the next event after CheckoutAborted; look for a dead letter")
     assert await checkout_log(orders, order_id) == [f"Parked {reason}"]
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
     assert (vars(error)["transaction_id"], vars(error)["reason"]) == (order_id, reason)

@@ -76,11 +76,11 @@ class Replica:
         )
         return "nothing" if outcome is None else describe(outcome)
 
-    async def lose_rules_response(self, name: str = "ada") -> None:
-        """Leave a call in doubt that a choreography's rule has started."""
+    async def lose_choreographed_response(self, name: str = "ada") -> None:
+        """Leave a call in doubt that a choreography has started."""
         self.consulate.errors_after.append(InDoubtError("lost"))
         with pytest.raises(InDoubtError):
-            await self.running.execute(APPLY, "t1", Application(name), is_choreographed=True)
+            await self.running.execute(APPLY, "t1", Application(name), is_choreographed=True, coordinator="trips")
 
     async def lose_response(self, operation: Operation = DO, mode: ExecutionMode = IMMEDIATE, **fields: str) -> None:
         self.consulate.errors_after.append(InDoubtError("lost"))
@@ -499,7 +499,7 @@ async def test_an_event_starts_a_call_after_its_commit(url: str, consulate: Cons
 
 @pytest.mark.parametrize(("name", "first_event"), [("ada", "ada-t1"), ("refused", "visa-refused")])
 async def test_recovery_publishes_each_result_event_once(visas: Replica, name: str, first_event: str) -> None:
-    await visas.lose_rules_response(name)
+    await visas.lose_choreographed_response(name)
     for event in (Application(name), Application(name), TripCancelled()):
         await deliver(visas.running.service, TRIPS, ("t1", event))
     assert (await visas.published(), visas.consulate.call_names) == ([], ["apply"])

@@ -194,7 +194,7 @@ async def test_a_request_that_cannot_be_decoded_is_parked(visas: Replica) -> Non
 async def test_a_choreography_continues_after_a_resolution(
     visas: Replica, action: str, fields: dict[str, Any], events: list[str]
 ) -> None:
-    await visas.lose_rules_response()
+    await visas.lose_choreographed_response()
     for event in (Application(), TripCancelled()):
         await deliver(visas.running.service, TRIPS, ("t1", event))
     await keep_failing(visas, ZeroDivisionError("secret"))

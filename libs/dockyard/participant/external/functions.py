@@ -43,7 +43,7 @@ class ExternalCall:
         action_key: The `idempotency_key` of the step's action or try phase.
         is_retry: True if an earlier attempt may have reached the outside system.
         coordinator: The service that decides the distributed transaction, and cancels a pending action after its
-            timeout. Empty for a call from the service's own endpoint, and in a choreography that names no coordinator.
+            timeout. Empty for a call from the service's own endpoint. In a choreography, its starter.
         reference: In `poll` and `cancel_pending`, the `reference` of the action's first `PendingError`.
     """
 
