@@ -29,7 +29,6 @@ payment.join(CHECKOUT, CHARGE)
 checkouts = order.track(CHECKOUT, timeout_seconds=30)  # If a step takes longer, the flow is aborted.
 
 stock = Table("stock", MetaData(), Column("sku", Text, primary_key=True), Column("available", Integer))
-shipments = Table("shipments", stock.metadata, Column("order_id", Text, primary_key=True))
 charges = Table("charges", MetaData(), Column("order_id", Text, primary_key=True))
 
 
@@ -57,11 +56,6 @@ async def charge(tx: Transaction, event: StockDeducted) -> None:
 @charge.compensate
 async def refund(tx: Transaction, result: None) -> None:
     await tx.session.execute(charges.delete().where(charges.c.order_id == tx.id))
-
-
-@checkouts.on_success
-async def ship(tx: Transaction, event: object) -> None:
-    await tx.session.execute(shipments.insert().values(order_id=tx.id))
 
 
 @order.command()

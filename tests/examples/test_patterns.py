@@ -97,16 +97,15 @@ async def test_saga_puts_the_stock_back_and_does_not_oversell(run: Run) -> None:
         assert await order.rows("SELECT count(*) FROM shipments") == [(1,)]
 
 
-async def test_choreography_ships_a_paid_order_and_restocks_a_declined_one(run: Run) -> None:
-    tables = choreography.stock, choreography.shipments
-    async with run(choreography.order, *tables, **calling(payment="127.0.0.1:1")) as order:
+async def test_choreography_charges_one_order_and_restocks_a_declined_one(run: Run) -> None:
+    async with run(choreography.order, choreography.stock, **calling(payment="127.0.0.1:1")) as order:
         await order.rows("INSERT INTO stock VALUES ('lamp', 2)")
         for token in ("tok_ok", "tok_declined"):
             assert (await post(order, LAMP | {"card_token": token})).is_success
         await until_rows(order, "SELECT available FROM stock", (0,))
         async with run(choreography.payment, choreography.charges) as payment:
-            await until_rows(order, "SELECT available, (SELECT count(*) FROM shipments) FROM stock", (1, 1))
-            assert await payment.rows("TABLE charges") == await order.rows("TABLE shipments")
+            await until_rows(order, "SELECT available FROM stock", (1,))
+            await until_rows(payment, "SELECT count(*) FROM charges", (1,))
 
 
 async def test_tcc_holds_the_stock_and_then_confirms_or_cancels(run: Run) -> None:
