@@ -46,7 +46,7 @@ from tests.integration.participant.visas import (
     describe_event,
 )
 from tests.jobs import run_jobs
-from tests.running_service import RunningService, describe, run_service, together
+from tests.running_service import COUNT_LOCK_WAITERS, RunningService, describe, run_service, together
 from tests.waiting import until
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
@@ -495,6 +495,21 @@ async def test_an_event_starts_a_call_after_its_commit(url: str, consulate: Cons
         await until(visas.published)
         assert (await visas.published(), await visas.leftovers()) == (["ada-t1"], [])
     assert [call.is_retry for _, call in consulate.calls] == [False]
+
+
+async def test_a_result_releases_a_compensation_that_commits_while_it_waits_for_the_step(visas: Replica) -> None:
+    visas.consulate.gate.clear()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(visas.running.execute(APPLY, "t1", Application(), is_choreographed=True, coordinator="trips"))
+        await visas.wait_for_calls("apply")
+        async with open_unit(visas.running.context) as unit:
+            await visas.apply.execute_in_unit(unit, [ActionCommand(APPLY, "t1", UNDO, coordinator="trips")])
+            # As a worker does that finds the action unfinished.
+            await unit.connection.run("UPDATE dockyard.jobs SET due_at = now() + interval '1 hour'")
+            visas.consulate.gate.set()
+            await until(lambda: visas.running.rows(f"SELECT WHERE ({COUNT_LOCK_WAITERS}) > 0"))
+    await visas.apply.recover()
+    assert await visas.leftovers() == []
 
 
 @pytest.mark.parametrize(("name", "first_event"), [("ada", "ada-t1"), ("refused", "visa-refused")])

@@ -130,6 +130,8 @@ class CallRecorder:
         answers = {item.call.command: item.result for item in completed}
         results = {command: answer for command, answer in answers.items() if isinstance(answer, StoredResult)}
         pending = [command for command in answers if command not in results]
+        # A statement that waited for this lock itself would not see, and so not release, a command that has just begun.
+        await call_table.lock_steps(unit.connection, list(answers))
         unfinished = await self._end_calls(unit, results) | await call_table.lock_unfinished(unit.connection, pending)
         late = [command for command in answers if command.key not in unfinished]
         steps = await call_table.load_steps(unit.connection, late)
