@@ -38,13 +38,12 @@ CATCH_UP_TIMEOUT_SECONDS = 5.0
 
 CHECKPOINTS = table("projections", column("name"), column("sequence", BigInteger), schema="dockyard").alias()
 QUARANTINE = table("quarantined_streams", column("projection"), column("stream_id"), schema="dockyard").alias()
-# A table changes its owner only if that has not read any event.
+# A table never changes its owner, which may still run in another replica.
 CLAIM_TABLES = text(
     f"""
-    INSERT INTO dockyard.projected_tables AS stored SELECT unnest(:tables), CAST(:name AS text), {LAST_POSITION_SQL}
-    ON CONFLICT (name) DO UPDATE SET projection = excluded.projection
-     WHERE NOT EXISTS (SELECT FROM dockyard.projections WHERE name = stored.projection AND sequence > 0)
-    """  # noqa: S608  (a constant)
+    INSERT INTO dockyard.projected_tables SELECT unnest(:tables), CAST(:name AS text), {LAST_POSITION_SQL}
+    ON CONFLICT (name) DO NOTHING
+    """
 ).bindparams(*text_arrays("tables"))
 SELECT_OWNERS = text("SELECT * FROM dockyard.projected_tables WHERE name = ANY(:tables)").bindparams(
     *text_arrays("tables")

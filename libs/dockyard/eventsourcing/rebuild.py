@@ -190,7 +190,8 @@ class ProjectionRebuilder:
             except _RebuildRefusedError as error:
                 async with database.transaction() as connection:  # A corrected handler must start from the first event.
                     await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
-                    await self._run_step(connection, "discard", attempt_id)
+                    if (owner := await _find_attempt(connection)) and owner.run == attempt_id:
+                        await self._run_step(connection, "discard", attempt_id)
                 raise error.conflict from None
             except (DependentObjectsStillExistError, InsufficientPrivilegeError) as error:
                 detail = " ".join(filter(None, (error.args[0], error.detail)))
@@ -270,11 +271,7 @@ class ProjectionRebuilder:
             await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
             if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0].full_name}) == attempt_id:
                 return True
-            existing = (
-                (await connection.execute(SELECT_ATTEMPT)).one_or_none()
-                if await connection.scalar(REBUILD_EXISTS)
-                else None
-            )
+            existing = await _find_attempt(connection)
             if existing and existing.run != attempt_id and not existing.is_expired:
                 raise ConflictError(
                     f"another rebuild of {self._projection} is running; "
@@ -350,3 +347,8 @@ class ProjectionRebuilder:
         tables = [table.full_name for table in self._tables]
         values = {"step": step, "view": self._projection, "tables": tables, "run": attempt_id}
         await connection.execute(RUN_STEP, values | {"bookkeeping": BOOKKEEPING_TABLES})
+
+
+async def _find_attempt(connection: Connection) -> Row | None:
+    """Return the attempt that owns the rebuild. The caller has locked the live checkpoint."""
+    return (await connection.execute(SELECT_ATTEMPT)).one_or_none() if await connection.scalar(REBUILD_EXISTS) else None

@@ -1,7 +1,7 @@
 """The check at startup that no release renames a declaration under whose name state is stored.
 
 A rename is a release that drops one name, and adds another of the same kind that no release has had. So a removal, an
-addition and a rollback all pass. See docs/how-to/releases.md.
+addition and a rollback all pass, except a rollback of a choreography's steps. See docs/how-to/releases.md.
 """
 
 from collections.abc import Collection
@@ -73,26 +73,25 @@ INSERT_NAMES = text(
 
 async def register_names(database: Database, declared: Collection[StoredName]) -> None:
     """Store the names of this release. Raises `StartupError` if it has renamed one that has state."""
-    async with database.read() as connection:
-        rows = await connection.execute(SELECT_NAMES)
     names = {(item.kind, item.name) for item in declared}
-    previous = {(row.kind, row.name) for row in rows if row.is_current}
-    if names == previous:
-        return
-    # Unfinished flows need their steps, so for a choreography even a rollback is a change.
-    known = {(row.kind, row.name) for row in rows if row.is_current or row.kind != "choreography"}
-    added = {
-        _scope_of(kind, name): name
-        for kind, name, is_explicit in declared
-        if not is_explicit and (kind, name) not in known
-    }
     async with database.transaction() as connection:
+        await connection.execute(LOCK)
+        rows = await connection.execute(SELECT_NAMES)
+        previous = {(row.kind, row.name) for row in rows if row.is_current}
+        if names == previous:
+            return
+        # Unfinished flows need their steps, so for a choreography even a rollback is a change.
+        known = {(row.kind, row.name) for row in rows if row.is_current or row.kind != "choreography"}
+        added = {
+            _scope_of(kind, name): name
+            for kind, name, is_explicit in declared
+            if not is_explicit and (kind, name) not in known
+        }
         for kind, name in sorted(previous - names):
             new = added.get(_scope_of(kind, name))
             if new and await connection.scalar(text(f"SELECT EXISTS ({KINDS[kind].state})"), {"name": name}):
                 remedy = KINDS[kind].remedy
                 raise StartupError(f"the {kind} {name} has stored state, but this release has {new} instead: {remedy}")
-        await connection.execute(LOCK)
         await connection.execute(RETIRE_NAMES)
         values = {"kinds": [item.kind for item in declared], "names": [item.name for item in declared]}
         await connection.execute(INSERT_NAMES, values)

@@ -63,8 +63,9 @@ async def test_a_rejected_handlers_assignment_does_not_reach_the_rest_of_its_gro
 
     await trips.request("a")
     async with run_service(service, trips.url):
-        calls = (read_price(InvoiceSent(amount), key=None) for amount in (2, 0) * 5)
-        assert (await asyncio.gather(*calls, return_exceptions=True))[1::2] == [InvoiceSent(0)] * 5
+        # A rejection by the handler that loads the trip would fail the group.
+        calls = (read_price(InvoiceSent(amount), key=None) for amount in (0, 2) * 5)
+        assert (await asyncio.gather(*calls, return_exceptions=True))[::2] == [InvoiceSent(0)] * 5
         with pytest.raises(RuntimeError, match="change to price"):
             await read_price(InvoiceSent(1), key=None)
 
@@ -142,9 +143,9 @@ async def test_a_rebuild_that_writes_the_wrong_tables_is_refused(trips: TripServ
     assert await trips.rows("TABLE trip_rows") and not await trips.rows("SELECT FROM event_counts WHERE count < 0")
 
 
-async def test_a_filled_table_belongs_to_one_projection(url: str) -> None:
-    async with run_trips(url) as trips:
-        await book(trips, "a", 1)
+async def test_a_table_belongs_to_one_projection(url: str) -> None:
+    async with run_trips(url):
+        pass  # A replica of this release could still fill the table.
     service = Service("trips")
     service.projection(of=Trip, tables=[TripRow, StopRow], name="renamed")(trip_view)
     with pytest.raises(ValueError, match="both write stop_rows"):

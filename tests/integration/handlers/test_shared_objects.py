@@ -258,7 +258,10 @@ async def change_a_child(session: AsyncSession) -> None:
 
 
 async def count_another_table(session: AsyncSession) -> None:
-    reject_if((await session.get_one(CountedCast, 1)).size >= 3)
+    show = await session.get_one(Show, 1)
+    if show.sold:
+        reject_if((await session.get_one(CountedCast, 1)).size >= 2)
+    show.sold += 1
     session.add(Actor(cast_id=2, fee=0))
 
 
@@ -358,7 +361,7 @@ PREFETCHED_MODELS: dict[Callable[[AsyncSession], Awaitable[None]], list[type[Bas
     delete_with_a_cascade: [Show, Till],
     write_in_a_query_and_reject: [Show],
     change_a_child: [Cast],
-    count_another_table: [CountedCast],
+    count_another_table: [Show, CountedCast],
     change_an_object_without_saving: [Prop],
     use_a_variable_in_a_default: [],
     change_in_a_listener: [Script],
