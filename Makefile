@@ -169,6 +169,13 @@ check-all: $(STAMP) ## Run every check, which takes hours; STAGES="…" selects 
 
 # Occasional tasks.
 
+# Run a file of examples/patterns on temporary servers, and print its requests: `make example-saga`.
+example-%: examples/patterns/%.py $(STAMP)
+	@$(BIN)/python -m pytest --quiet --capture=no --tb=short $(WARNINGS) tests/examples/test_patterns.py -k test_$*_
+
+example-retry example-circuit_breaker example-rate_limiting: example-%: $(CLI)
+	@$(BIN)/python examples/patterns/$*.py
+
 # Also install Patroni and etcd, for `dockyard up --ha` and `dockyard drill failover`.
 .PHONY: install-ha
 install-ha: $(CLI) $(PATRONI)

@@ -1,34 +1,41 @@
-"""A circuit breaker: while the carrier is failing, the checkout stops calling it and shows a fallback at once."""
+"""A circuit breaker around any async call. Run it with `python examples/patterns/circuit_breaker.py`."""
 
-from typing import Annotated
+import asyncio
 
-import httpx
-from fastapi import Query, Security
-from pydantic import BaseModel, ValidationError
+from dockyard import UnavailableError
+from dockyard.resilience import BreakerConfig, CircuitBreaker
 
-from dockyard import Service, authenticate
-from dockyard.resilience import BreakerConfig
+carrier_is_up = asyncio.Event()
 
 
-class Estimate(BaseModel):
-    days: int
-    is_fallback: bool = False
+async def ask_carrier(postcode: str) -> str:
+    """Stand in for a carrier's API that hangs."""
+    async with asyncio.timeout(0.2):  # Inside the call, so that the breaker sees the `TimeoutError`.
+        await carrier_is_up.wait()
+    return f"2 days to {postcode}"
 
 
-service = Service("shipping")
-
-# The breaker opens when half of the last minute's calls have failed, if there were at least 5. After 30 seconds it lets
-# one trial call through, and closes if that succeeds. A 5xx or a timeout is a failure, but a 404 is not.
-breaker = BreakerConfig(failure_rate=0.5, calls_min=5, window_seconds=60, open_seconds=30)
-
-# Declare the client once, so that all requests of a process share its breaker. Its URL is in the setting `peers`.
-carrier = service.http_client("carrier", breaker=breaker, timeout=2, attempts_max=1)
+# All requests share it. It opens after 3 failures in a row, or if half of at least 3 calls in ten seconds fail.
+breaker = CircuitBreaker("carrier", BreakerConfig(calls_min=3, open_seconds=2))
 
 
-@service.app.get("/delivery-estimate", dependencies=[Security(authenticate)])
-async def estimate_delivery(postcode: Annotated[str, Query(max_length=16)]) -> Estimate:
+async def estimate_delivery(postcode: str) -> str:
     try:
-        response = await carrier().get("/estimates", params={"postcode": postcode})
-        return Estimate.model_validate_json(response.raise_for_status().content)
-    except (httpx.HTTPError, ValidationError):  # An open breaker raises `httpx.TransportError`, and sends nothing.
-        return Estimate(days=7, is_fallback=True)  # A guess will do for an estimate, but never for a charge.
+        return await breaker.call(lambda: ask_carrier(postcode))
+    except TimeoutError:
+        return "about a week (after a timeout)"  # A guess will do for an estimate, but never for a charge.
+    except UnavailableError:  # The breaker is open, so the carrier was not called.
+        return "about a week (at once)"
+
+
+async def main() -> None:
+    for _ in range(5):
+        print(f"{breaker.state}: {await estimate_delivery('20457')}")
+    carrier_is_up.set()
+    await asyncio.sleep(2.1)
+    for _ in range(2):
+        print(f"{breaker.state}: {await estimate_delivery('20457')}")
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

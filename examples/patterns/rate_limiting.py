@@ -1,27 +1,35 @@
-"""Rate limiting: each customer has a quota, which all replicas share. A request over it gets 429 and `Retry-After`."""
+"""A rate limit on a plain FastAPI application. Run it with `python examples/patterns/rate_limiting.py`."""
 
+import asyncio
 from typing import Annotated
 
-from fastapi import Depends, Response, Security
+import httpx
+from fastapi import Depends, FastAPI, Header
 
-from dockyard import Caller, Service, authenticate, rate_limit
+from dockyard import rate_limit
 
-Customer = Annotated[Caller, Security(authenticate)]
-
-service = Service("order")
-
-
-# A customer may send 5 requests at once, and then one every 12 seconds. Routes with the same policy share the quota.
-@service.app.post("/orders", status_code=202, dependencies=[Depends(rate_limit("5/m"))])
-async def place_order(caller: Customer) -> dict[str, str]:
-    return {"customer": caller.subject}
+app = FastAPI()
 
 
-# If the quota depends on the caller, choose it in the route. Use the token for that, never a header that a client sets.
-@service.app.get("/stock")
-async def get_stock(caller: Customer, response: Response) -> dict[str, int]:
-    policy = "100/m" if caller.has_scope("wholesale") else "10/m"
-    async with service.rate_limited(policy, key=caller.id) as headers:
-        stock = {"lamp": 3}  # The work to protect goes inside the block.
-    response.headers.update(headers)  # The remaining quota. `rate_limit` adds these headers itself.
-    return stock
+async def current_customer(customer: Annotated[str, Header()]) -> str:
+    """Stand in for your authentication. Never limit by a value that a client can choose freely."""
+    return customer
+
+
+# A customer may send 3 requests at once, and then one every 20 seconds. Without `key`, each IP address has a quota.
+# Each process counts alone. To share the quota between replicas, add `redis=redis.asyncio.Redis.from_url(URL)`.
+@app.post("/orders", status_code=202, dependencies=[Depends(rate_limit("3/m", key=current_customer))])
+async def place_order() -> None:
+    pass
+
+
+async def main() -> None:
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://shop") as client:
+        for customer in ("mallory", "mallory", "mallory", "mallory", "grace"):
+            response = await client.post("/orders", headers={"Customer": customer})
+            header = "RateLimit" if response.is_success else "Retry-After"
+            print(f"{customer} gets {response.status_code}, {header}: {response.headers[header]}")
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

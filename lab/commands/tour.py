@@ -109,9 +109,9 @@ def tour(
 ) -> None:
     """Explain and demonstrate distributed-systems patterns.
 
-    A scenario runs on the platform that is up, takes seconds and leaves it healthy. With --without, it runs its control
-    on a temporary platform that lacks the pattern. An experiment always starts temporary platforms, and runs both. A
-    stop that needs a program that is not installed is skipped.
+    A scenario runs on the platform that is up, takes seconds and leaves it healthy. With --without, it runs its
+    control, on a temporary platform if that needs changed services. An experiment always starts temporary platforms,
+    and runs both. A stop that needs a program that is not installed is skipped.
     """
     if unknown := [name for name in names or () if name not in STOPS]:
         raise typer.BadParameter(f"there is no stop {unknown[0]!r}: choose from {', '.join(STOPS)}")

@@ -16,6 +16,7 @@ from lab.runner import without_safeguards
 from lab.tour.audience import Audience
 from lab.tour.client import EXPERIMENT_TIMEOUT_SECONDS, ShopClient, open_shop
 from shop.cli import sample_data
+from shop.service_names import CHECKOUT_SERVICES
 
 T = TypeVar("T")
 
@@ -23,11 +24,14 @@ T = TypeVar("T")
 DRILL_SECONDS = 5.0
 ARE_SAGAS_ENDED = "SELECT NOT EXISTS (SELECT FROM dockyard.sagas WHERE status <> 'ended')"
 
-SHARED, DEFAULT, CONTROL = "shared", "default", "control"
+SHARED, DEFAULT, CONTROL, NO_PROPAGATION = "shared", "default", "control", "no-propagation"
 # The temporary platforms of the experiments, of the scenarios, and of the controls that lack a safeguard.
 PLATFORMS = {
     SHARED: PlatformOptions(replicas={"order": 3}).with_settings("order", choreography_deadline_seconds=1),
-    DEFAULT: PlatformOptions(),
+    DEFAULT: PlatformOptions(store_traces=True),
+    NO_PROPAGATION: PlatformOptions(
+        store_traces=True, entry_points=dict.fromkeys(CHECKOUT_SERVICES, ("lab.run_without_propagation",))
+    ),
     CONTROL: PlatformOptions(
         entry_points=without_safeguards({"order": "concurrency-limit,rate-limit,outbox", "payment": "breaker"})
     )
@@ -59,7 +63,9 @@ class Lab:
     async def shop(self, name: str = SHARED) -> AsyncIterator[ShopClient[LocalPlatform]]:
         """Open a client for one of `PLATFORMS`. Each has the sample data."""
         if name not in self._platforms:
-            self.on_progress(f"starting a temporary platform{' without the pattern' if name == CONTROL else ''}")
+            self.on_progress(
+                f"starting a temporary platform{'' if name in {SHARED, DEFAULT} else ' without the pattern'}"
+            )
             platform = self._running.enter_context(temporary_platform(PLATFORMS[name], self.on_progress))
             await sample_data.seed(platform, EXPERIMENT_TIMEOUT_SECONDS)
             self._platforms[name] = platform

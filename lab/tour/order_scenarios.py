@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from dockyard.db.postgres import connect
 from dockyard_cli import idempotency_header
 from lab import three_d_secure
 from lab.card_statement import read_card_statement
@@ -42,10 +43,10 @@ SELECT_CANCELLATION = (
 )
 SELECT_SAGA_STATUS = "SELECT status FROM dockyard.sagas WHERE saga_id = $1"
 SELECT_TABLE_ID = "SELECT 'order_view'::regclass::oid"
-EXPLAIN_ORDERS_FROM_EVENTS = """
-    EXPLAIN (ANALYZE, FORMAT JSON)
-    SELECT stream_id FROM dockyard.events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1
-"""
+ORDERS_FROM_EVENTS = "SELECT stream_id FROM dockyard.events WHERE type = 'OrderPlaced' AND data->>'customer_id' = $1"
+ORDERS_FROM_READ_MODEL = "SELECT order_id FROM order_view WHERE customer_id = $1"
+# Use an index if there is one, however small the shop is, and count the rows in one node of the plan.
+PLANNER_SETTINGS = "SET enable_seqscan = off; SET max_parallel_workers_per_gather = 0; SET jit = off"
 
 
 async def coordination(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
@@ -183,6 +184,8 @@ async def event_sourcing(shop: ShopClient[Any], audience: Audience) -> list[Obse
     await shop.wait_for_status(orders["Ada"])
     await shop.wait("the bank", lambda: shop.get_order(orders["Grace"]), lambda order: order["payment_confirmation"])
     audience.tell("Ada pays for a lamp and cancels it. Grace cancels hers before she pays.")
+    if shop.is_control:
+        audience.tell("This shop has events too, but this run reads only its table of orders.")
     records = []
     for customer, order_id in orders.items():
         await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
@@ -205,20 +208,39 @@ def _is_cancelled(order: Any) -> bool:
     return bool(order["status"] == "cancelled")
 
 
-async def _query_events(shop: ShopClient[Any], audience: Audience, customer: str) -> list[Observation]:
-    await shop.wait_for_sagas([await shop.place(customer=customer), *await shop.place_many(OTHER_CUSTOMERS)])
-    audience.tell(f"Grace and {OTHER_CUSTOMERS} other customers each place an order.")
-    plan = json.loads(await shop.query("order", EXPLAIN_ORDERS_FROM_EVENTS, customer))[0]["Plan"]
-    found, skipped = round(plan["Actual Rows"]), plan["Rows Removed by Filter"]
-    audience.tell(f"To list her orders, PostgreSQL reads {found + skipped:,} events, and finds {found}.", "bad")
-    return [exactly("orders found", found, 1), guarantee(at_most("events read for nothing", skipped, 0))]
+async def _count_rows_read(shop: ShopClient[Any], query: str, customer: str) -> tuple[int, int]:
+    """Run a query, and return how many rows it has found and how many others it has read."""
+    connection = await connect(shop.platform.database_urls["order"])
+    try:
+        await connection.execute(PLANNER_SETTINGS)
+        plan = json.loads(await connection.fetchval(f"EXPLAIN (ANALYZE, FORMAT JSON) {query}", customer))[0]["Plan"]
+    finally:
+        await connection.close()
+    return round(plan["Actual Rows"]), plan.get("Rows Removed by Filter", 0)
 
 
 async def cqrs(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     customer = shop.new_id("grace")
-    if shop.is_control:
-        return await _query_events(shop, audience, customer)
+    order_id = await shop.place(customer=customer)
+    await shop.wait_for_sagas([order_id, *await shop.place_many(OTHER_CUSTOMERS)])
+    audience.tell(f"Grace and {OTHER_CUSTOMERS} other customers each place an order.", order_id=order_id)
+    source, query = ("events", ORDERS_FROM_EVENTS) if shop.is_control else ("read model", ORDERS_FROM_READ_MODEL)
+    found = skipped = 0
+    for _ in range(READ_MODEL_POLLS_MAX):
+        found, skipped = await _count_rows_read(shop, query, customer)
+        if found or not await shop.api.pause():
+            break
+    text = f"Her orders, from the {source}: {found} found, {skipped:,} other rows read."
+    audience.tell(text, "bad" if skipped else "good")
+    observations = [exactly("orders found", found, 1), guarantee(at_most("rows read for nothing", skipped, 0))]
+    if not shop.is_control:
+        observations += await _follow_and_rebuild(shop, audience, customer, order_id)
+    return observations
 
+
+async def _follow_and_rebuild(
+    shop: ShopClient[Any], audience: Audience, customer: str, order_id: str
+) -> list[Observation]:
     async def query_read_model() -> tuple[str, str]:
         response = await shop.api.http.get(f"{shop.api.urls['order']}/v1/orders", params={"customer": customer})
         statuses = [order["status"] for order in response.raise_for_status().json()["orders"]]
@@ -236,11 +258,8 @@ async def cqrs(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
                 break
         return status
 
-    order_id = await shop.place(customer=customer)
-    audience.tell("Grace orders a lamp. The write side appends events.", order_id=order_id)
-    await follow_read_model("confirmed")
     await shop.api.post("order", f"/v1/orders/{order_id}/cancel")
-    audience.tell("She cancels it.")
+    audience.tell("She cancels hers. The write side appends events.")
     caught_up = await follow_read_model("cancelled")
 
     old_table, key = await shop.query("order", SELECT_TABLE_ID), idempotency_header()

@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from functools import partial
 from itertools import pairwise
 from operator import eq
@@ -11,11 +12,13 @@ from typing import Any
 
 import httpx
 
+from dockyard.resilience.retry import FIRST_DELAY_SECONDS
 from dockyard.telemetry import names
+from dockyard_cli.local.platform import LocalPlatform
 from lab.load.metrics_scraper import scrape_metrics, sum_counter
 from lab.tour.audience import Audience, Tone
 from lab.tour.client import FAULT_SECONDS, ShopClient
-from lab.tour.stop import Observation, at_least, at_most, exactly, guarantee
+from lab.tour.stop import Observation, UnsuitablePlatformError, at_least, at_most, exactly, guarantee
 from shop.scopes import GUEST
 
 # A scenario gives up on a protection that has not acted after this long. It is shorter than a fault lasts.
@@ -54,6 +57,8 @@ CONTROL_SECONDS = 13.0
 
 async def _retry_at_once(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     """Call the failing provider in a loop, for as long as a saga takes for its failed attempts."""
+    if not isinstance(shop.platform, LocalPlatform):
+        raise UnsuitablePlatformError("the provider's API key is known only for the platform of `dockyard up`")
     headers = {"X-API-Key": shop.platform.environment("psp")["DOCKYARD_PSP_API_KEY"], "Idempotency-Key": shop.new_id()}
     body = {"amount_minor": 4999, "currency": "EUR", "card_token": "tok_ok", "reference": shop.new_id()}
     seconds, statuses = sum(DELAYS_SECONDS[:-1]), []
@@ -63,7 +68,7 @@ async def _retry_at_once(shop: ShopClient[Any], audience: Audience) -> list[Obse
         while shop.clock.monotonic() < deadline:
             response = await shop.api.http.post(f"{shop.api.urls['psp']}/v1/charges", json=body, headers=headers)
             statuses.append(response.status_code)
-    audience.tell(f"One order that retries at once has sent it {len(statuses):,} requests in {seconds:.0f} s.", "bad")
+    audience.tell(f"A loop that repeats one charge has sent it {len(statuses):,} requests in {seconds:.0f} s.", "bad")
     return [
         exactly("responses", sorted(set(statuses)), [409]),
         guarantee(at_most("attempts", len(statuses), FAILED_ATTEMPTS)),
@@ -73,12 +78,35 @@ async def _retry_at_once(shop: ShopClient[Any], audience: Audience) -> list[Obse
 async def retry(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     if shop.is_control:
         return await _retry_at_once(shop, audience)
+    return [*await _retry_in_client(shop, audience), *await _retry_in_saga(shop, audience)]
+
+
+async def _retry_in_client(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
+    audience.tell("Grace orders a lamp. The provider drops three connections.")
+    order_id = await shop.place(card_token="tok_flaky:dropped")
+    entries = await shop.wait_for_timeline(order_id)
+    times = [datetime.fromisoformat(entry["at"]).timestamp() for entry in entries if entry["service"] == "payment"]
+    audience.tell("HTTP attempt 1 failed.", "bad", at=times[0])
+    for number, (previous, at) in enumerate(pairwise(times), 2):
+        outcome = "failed" if number < len(times) else "succeeded"
+        limit = FIRST_DELAY_SECONDS * 2 ** (number - 2)
+        text = f"HTTP attempt {number} {outcome} {at - previous:.2f} s later (backoff: 0 to {limit:g} s)."
+        audience.tell(text, "bad" if outcome == "failed" else "good", at=at)
+    failed_steps = len(await shop.read_log(order_id, "StepFailed", "charge"))
+    audience.tell(f"Her saga has seen {failed_steps} failures.", order_id=order_id)
+    return [
+        exactly("attempts of the HTTP client", len(times), 4),
+        exactly("payment after them", await shop.get_payment_status(order_id), "charged"),
+    ]
+
+
+async def _retry_in_saga(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     failures: list[dict[str, Any]] = []
 
     def tell_attempt(entry: Mapping[str, Any], outcome: str, tone: Tone) -> None:
         gap = entry["at"] - failures[-1]["at"] if failures else 0
         number = len(failures) + 1
-        text = f"Attempt {number} {outcome}" + (f", {gap:.1f} s after the last." if failures else ".")
+        text = f"Saga attempt {number} {outcome}" + (f" {gap:.1f} s later." if failures else ".")
         audience.tell(text, tone, at=entry["at"], bar=gap / DELAYS_SECONDS[-1], mark=str(number % 10))
 
     async def count_failures() -> int:
@@ -90,7 +118,7 @@ async def retry(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     async with shop.provider_fault(error="request-in-progress"):
         audience.tell("The payment provider starts to refuse every charge as busy.")
         order_id = await shop.place()
-        audience.tell("Ada orders a lamp. The saga tries to charge her card.", order_id=order_id)
+        audience.tell("Ada orders a lamp. The charge fails, so her saga repeats the step.", order_id=order_id)
         await shop.wait("the attempts", count_failures, lambda count: count >= FAILED_ATTEMPTS)
     audience.tell("The provider recovers.")
     status = await shop.wait_for_status(order_id)

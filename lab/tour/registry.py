@@ -4,7 +4,16 @@ from collections.abc import Mapping
 
 from lab.drill.cassandra_cluster import check_installed as check_cassandra_installed
 from lab.servers.patroni import check_patroni_installed
-from lab.tour import clusters, failures, order_scenarios, overload_scenarios, transaction_scenarios, transactions
+from lab.tour import (
+    clusters,
+    failures,
+    order_scenarios,
+    overload_scenarios,
+    tracing_scenario,
+    transaction_scenarios,
+    transactions,
+)
+from lab.tour.lab import CONTROL, NO_PROPAGATION
 from lab.tour.stop import Scenario, Stop
 
 # The scenarios come first, in the order of the chapters in docs/patterns.md. The stops that share a temporary platform
@@ -23,6 +32,7 @@ _STOPS = (
         experiment=Scenario(
             transaction_scenarios.saga,
             "A saga cannot roll back, so it compensates each completed step, in reverse order.",
+            control_platform=CONTROL,
         ),
         code=["services/order/saga.py", "libs/dockyard/saga/driver.py"],
         page="patterns/saga.md",
@@ -56,7 +66,7 @@ _STOPS = (
         experiment=Scenario(
             transaction_scenarios.tcc, "TCC holds first and takes later, so a failed order is never charged."
         ),
-        code=["services/inventory/deductions.py", "libs/dockyard/saga/compiler.py"],
+        code=["services/inventory/deductions.py", "libs/dockyard/saga/tcc.py"],
         page="patterns/tcc.md",
     ),
     Stop(
@@ -89,6 +99,7 @@ _STOPS = (
         experiment=Scenario(
             transaction_scenarios.outbox,
             "The event commits with the change, so an outage of the broker only delays it.",
+            control_platform=CONTROL,
         ),
         code=["libs/dockyard/messaging/outbox.py", "libs/dockyard/messaging/relay.py"],
         page="patterns/outbox.md",
@@ -102,12 +113,12 @@ _STOPS = (
         Each append names the version that it expects, so only one of two concurrent writers succeeds.
         Events are kept forever, so the code must be able to read every old version of them.""",
         demonstration="Two orders are cancelled. Their events show which one was paid.",
-        control="Only each order's current row is read.",
+        control="The same shop, but only each order's row in the read model is read, which is updated in place.",
         experiment=Scenario(
             order_scenarios.event_sourcing,
             "A row keeps only the last state. Events keep how it came about, and every earlier state.",
         ),
-        code=["libs/dockyard/eventsourcing/store.py", "services/order/domain.py"],
+        code=["libs/dockyard/eventsourcing/aggregate.py", "services/order/domain.py"],
         page="patterns/event-sourcing.md",
     ),
     Stop(
@@ -118,12 +129,12 @@ _STOPS = (
         A projection applies the events to a read model, a table that is shaped for such queries.
         The read model lags, so a client that must see its own write sends that write's position.
         It holds only derived data, so it can be rebuilt from the events at any time.""",
-        demonstration="The read model follows an order's events, and is then rebuilt from them.",
-        control="A customer's orders are searched for among the events.",
+        demonstration="The read model lists a customer's orders, follows their events, and is rebuilt.",
+        control="The same shop, but the list is queried from the events.",
         experiment=Scenario(
             order_scenarios.cqrs, "The read model is a copy that is shaped for queries. It lags, and it can be rebuilt."
         ),
-        code=["services/order/read_model.py", "libs/dockyard/eventsourcing/rebuild.py"],
+        code=["services/order/read_model.py", "libs/dockyard/eventsourcing/checkpoint.py"],
         page="patterns/cqrs.md",
     ),
     Stop(
@@ -133,11 +144,11 @@ _STOPS = (
         Retrying at once would add load to a dependency just when it has too much.
         With exponential backoff, each delay is twice as long as the one before, up to a limit.
         A brief failure then costs little time, and a long one costs few calls.
-        A saga retries its steps in this way, with jitter. The HTTP and gRPC clients also share a retry budget.""",
-        demonstration="The payment provider refuses six attempts to charge a card, and accepts the next.",
-        control="A client retries without a delay.",
+        The HTTP client does this for a few attempts, with jitter. Around it, a saga repeats the whole step.""",
+        demonstration="The HTTP client retries a dropped connection, and the saga outlasts a busy provider.",
+        control="A loop in this command, not the shop, repeats a charge without a delay.",
         experiment=Scenario(overload_scenarios.retry, "Growing delays outlast a failure with few requests."),
-        code=["libs/dockyard/saga/definition.py", "libs/dockyard/resilience/retry.py"],
+        code=["libs/dockyard/resilience/retry.py", "libs/dockyard/jobs/retry_rule.py"],
         page="patterns/retry.md",
     ),
     Stop(
@@ -153,6 +164,7 @@ _STOPS = (
         experiment=Scenario(
             overload_scenarios.circuit_breaker,
             "An open breaker turns slow failures into fast ones, and one trial call ends that.",
+            control_platform=CONTROL,
         ),
         code=["libs/dockyard/resilience/circuit_breaker.py", "libs/dockyard/resilience/call_policy.py"],
         page="patterns/circuit-breaker.md",
@@ -168,7 +180,9 @@ _STOPS = (
         demonstration="A bot orders in a loop until it gets 429. Another customer is still served.",
         control="There is no rate limit.",
         experiment=Scenario(
-            overload_scenarios.rate_limiting, "Each client has its own quota, so one client cannot take what all share."
+            overload_scenarios.rate_limiting,
+            "Each client has its own quota, so one client cannot take what all share.",
+            control_platform=CONTROL,
         ),
         code=["libs/dockyard/resilience/rate_limiter.py", "services/order/admission.py"],
         page="patterns/rate-limiting.md",
@@ -184,10 +198,30 @@ _STOPS = (
         demonstration="The payment provider is down, so a backlog grows until new orders are refused.",
         control="Every order is accepted.",
         experiment=Scenario(
-            overload_scenarios.backpressure, "Refusing new work while old work is late keeps the backlog bounded."
+            overload_scenarios.backpressure,
+            "Refusing new work while old work is late keeps the backlog bounded.",
+            control_platform=CONTROL,
         ),
         code=["libs/dockyard/resilience/backpressure.py", "services/order/admission.py"],
         page="patterns/backpressure.md",
+    ),
+    Stop(
+        "tracing",
+        "Distributed tracing",
+        """One order is work in five services, and each sees only its own part.
+        A span records one operation, and a trace is the tree of spans that one request causes.
+        Every call carries the ids of the trace and of the calling span, over HTTP and gRPC.
+        A saga's row and an event in the outbox store them, so the trace continues later, even after a crash.
+        Log lines have the trace id too, so a slow or failed span leads to its logs.""",
+        demonstration="One order's trace crosses HTTP, gRPC, a crash and the outbox.",
+        control="The services ignore the trace context in calls and rows.",
+        experiment=Scenario(
+            tracing_scenario.tracing,
+            "The trace context travels with every call and row, so one trace shows the whole order.",
+            control_platform=NO_PROPAGATION,
+        ),
+        code=["libs/dockyard/telemetry/tracing.py", "libs/dockyard/saga/tracing.py"],
+        page="patterns/tracing.md",
     ),
     Stop(
         "coordination",
@@ -201,7 +235,7 @@ _STOPS = (
         experiment=Scenario(
             order_scenarios.coordination, "The sagas took the money and refunded it. The other modes only held it."
         ),
-        code=["services/order/saga.py", "libs/dockyard/saga/compiler.py"],
+        code=["services/order/saga.py", "libs/dockyard/saga/tcc.py"],
         page="coordination.md",
     ),
     Stop(

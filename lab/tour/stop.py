@@ -10,7 +10,7 @@ from dockyard.errors import ConflictError
 from dockyard_cli.errors import HostEnvironmentError
 from lab.tour.audience import Audience
 from lab.tour.client import ShopClient, open_shop
-from lab.tour.lab import CONTROL, DEFAULT, Lab
+from lab.tour.lab import DEFAULT, Lab
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,19 +57,22 @@ class UnsuitablePlatformError(HostEnvironmentError):
 class Scenario:
     """An experiment for a development platform, which reports what happens as it goes and leaves the platform healthy.
 
-    If the user has started no platform, it uses a temporary one. Its control always does.
+    If the user has started no platform, it uses a temporary one.
 
     Attributes:
         lesson: The sentence with which the scenario ends.
+        control_platform: The temporary platform of a control that needs changed services.
     """
 
     play: Callable[[ShopClient[Any], Audience], Coroutine[Any, Any, Sequence[Observation]]]
     lesson: str
+    control_platform: str = ""
 
     async def __call__(self, lab: Lab) -> Sequence[Observation]:
-        user_platform = None if lab.is_control else lab.user_platform
+        changed = self.control_platform if lab.is_control else ""
+        user_platform = None if changed else lab.user_platform
         client: AbstractAsyncContextManager[ShopClient[Any]]
-        client = open_shop(user_platform) if user_platform else lab.shop(CONTROL if lab.is_control else DEFAULT)
+        client = open_shop(user_platform, is_control=lab.is_control) if user_platform else lab.shop(changed or DEFAULT)
         async with client as shop:
             return await self.run(shop, lab.create_audience(), keeps_orders=user_platform is not None)
 

@@ -47,6 +47,8 @@ async def tcc(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
 
 async def choreography(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     mode = CoordinationMode.ORCHESTRATED if shop.is_control else CoordinationMode.CHOREOGRAPHED
+    if shop.is_control and not shop.can_signal("order"):
+        raise UnsuitablePlatformError("only the order service of `dockyard up` can be frozen from here")
     news: list[Line] = []
     with ExitStack() as outage:
         # The order waits for the provider, so it cannot finish before the order service is frozen.

@@ -24,7 +24,7 @@ from .eventsourcing.events import RecordedEvent as RecordedEvent
 from .eventsourcing.events import event as event
 from .eventsourcing.repository import Repository as Repository
 from .execution_mode import ExecutionMode as ExecutionMode
-from .http.app import IdempotencyKey as IdempotencyKey
+from .http.idempotency_header import IdempotencyKey as IdempotencyKey
 from .jobs.retry_rule import RetryPolicy as RetryPolicy
 from .messaging.topics import Topic as Topic
 from .participant.action import Action as Action

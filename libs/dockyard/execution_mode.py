@@ -23,10 +23,11 @@ class UndoWords(NamedTuple):
 
     noun: str
     participle: str
+    progressive: str
 
 
 UNDO_WORDS = {
-    ExecutionMode.IMMEDIATE: UndoWords("compensation", "compensated"),
-    ExecutionMode.RESERVE: UndoWords("cancellation", "cancelled"),
-    ExecutionMode.PREPARE: UndoWords("rollback", "rolled back"),
+    ExecutionMode.IMMEDIATE: UndoWords("compensation", "compensated", "compensating"),
+    ExecutionMode.RESERVE: UndoWords("cancellation", "cancelled", "cancelling"),
+    ExecutionMode.PREPARE: UndoWords("rollback", "rolled back", "rolling back"),
 }

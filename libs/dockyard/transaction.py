@@ -16,7 +16,7 @@ from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.execution_mode import ExecutionMode
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.topics import Topic
-from dockyard.telemetry.tracing import current_traceparent
+from dockyard.telemetry.tracing import current_traceparent, has_trace, root_span
 from dockyard.timers.scheduler import Scheduler, TimerCommand
 
 A = TypeVar("A", bound=Aggregate)
@@ -104,6 +104,9 @@ class Transaction:
     @property
     def traceparent(self) -> str:
         """The W3C trace context of the request or event that is being handled, also within a batch."""
+        if not self._traceparent and not has_trace():
+            with root_span("background transaction"):  # Only now, so that a task's empty polls have no traces.
+                self._traceparent = current_traceparent()
         return self._traceparent or current_traceparent()
 
     def publish(self, topic: Topic, event: object, *, key: str | None = None, lazy: bool = False) -> None:

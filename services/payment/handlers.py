@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import timedelta
 
-from opentelemetry.trace import Span, SpanKind
+from opentelemetry.trace import Span
 from sqlalchemy import delete, select
 from sqlalchemy.dialects.postgresql import insert
 
@@ -155,9 +155,7 @@ def _decrypt_card(call: ExternalCall, card: str) -> str:
 
 def _provider_span(operation: str, call: ExternalCall) -> AbstractContextManager[Span]:
     """Open one tracing span for a call to the payment provider, including its retries."""
-    return child_span(
-        f"psp {operation}", kind=SpanKind.CLIENT, attributes={span_attributes.TRANSACTION_ID: call.transaction_id}
-    )
+    return child_span(f"psp {operation}", attributes={span_attributes.TRANSACTION_ID: call.transaction_id})
 
 
 @charge.before

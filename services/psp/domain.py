@@ -10,6 +10,8 @@ from dockyard import DockyardError, IdempotencyKeyReusedError, InvalidRequestErr
 
 # The number of attempts per idempotency key that fail for `tok_flaky` and `tok_rate_limited`.
 FAILING_ATTEMPTS = 2
+# The number whose connection is closed for `tok_flaky:dropped`.
+DROPPED_ATTEMPTS = 3
 # How long after a newer webhook the older one is sent.
 REORDERING_SECONDS = 0.2
 
@@ -163,6 +165,8 @@ def choose_behaviour(token: str, key: str, previous_attempts: int, may_ask_custo
             return SimulatedBehaviour.CHARGE_SLOWLY if is_first else SimulatedBehaviour.CHARGE
         case "tok_lost_response":
             return SimulatedBehaviour.CHARGE_AND_HANG_UP if is_first else SimulatedBehaviour.CHARGE
+        case "tok_flaky" if token.endswith(":dropped"):
+            return SimulatedBehaviour.HANG_UP if previous_attempts < DROPPED_ATTEMPTS else SimulatedBehaviour.CHARGE
         case "tok_flaky":
             return _choose_failure(key, previous_attempts) if should_fail else SimulatedBehaviour.CHARGE
         case "tok_rate_limited":

@@ -117,7 +117,7 @@ def test_the_scenarios_pass_and_leave_a_clean_audit(docker: DockerCli) -> None:
     with compose_project(docker, "dockyard-scenarios", (82, 92)) as project:
         verdicts = project.run_cli("tour", *SCENARIOS)["stops"]
         # The CLI's container cannot stop Redis.
-        expected = dict.fromkeys(SCENARIOS, "passed") | {"outbox": "skipped"}
+        expected = dict.fromkeys(SCENARIOS, "passed") | {"outbox": "skipped", "tracing": "skipped"}
         assert {item["stop"]: item["verdict"] for item in verdicts} == expected
         with sign_in(project.compose("run", "--rm", "-T", "dockyard", "console", "link")) as console:
             console.post("/playground/scenarios", data={"name": "crash-recovery"}).raise_for_status()

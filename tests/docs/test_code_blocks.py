@@ -30,7 +30,6 @@ TESTED_BLOCKS = {
     ("docs/how-to/add-a-service.md", "text"): "tests/examples/generator_checks.py",
     ("docs/how-to/develop-and-debug.md", "json"): "tests/integration/local/test_dev.py",
     ("docs/how-to/releases.md", "text"): "tests/examples/test_how_to_guides.py",
-    ("docs/observability.md", "text"): "tests/e2e/test_readme.py",
     ("docs/shop.md", "text"): "tests/e2e/test_readme.py",
     **{(f"docs/tutorial/{page}", "text"): "tests/examples/tutorial_checks.py" for page in tutorial_checks.PAGES},
 }
@@ -79,10 +78,15 @@ def find_problems(block: CodeBlock) -> list[str]:
 
 
 def is_excerpt(code: str, path: str) -> bool:
-    """Return whether a file has all lines of the code, in their order, at one depth of indentation."""
+    """Return whether a file has the code at one depth of indentation, with a line `# ...` for each omission."""
+
+    def normalise(text: str) -> str:
+        return "".join(f"\n{line}\n" for line in text.splitlines() if line.strip())
+
+    source = normalise((ROOT / path).read_text())
     for depth in range(4):
-        remaining_lines = iter((ROOT / path).read_text().splitlines())
-        if all(line in remaining_lines for line in textwrap.indent(code, "    " * depth).splitlines() if line):
+        parts = re.split(r"(?m)^ *# \.\.\.$", textwrap.indent(code, "    " * depth))
+        if re.search(".*?".join(re.escape(normalise(part)) for part in parts), source, re.DOTALL):
             return True
     return False
 
@@ -157,6 +161,7 @@ def test_the_examples_in_docstrings_are_python() -> None:
         ("python", ""),
         ("python", "# examples/travel/contracts.py\nclass Unknown(BaseModel):\n"),
         ("python", "# examples/travel/contracts.py\nclass SeatRequest(BaseModel):\nclass RoomRequest(BaseModel):\n"),
+        ("python", "# examples/travel/contracts.py\nclass RoomRequest(BaseModel):\nclass SeatRequest(BaseModel):\n"),
         ("sh", "dockyard tx explain ID\n"),
         ("sh", "TOKEN=$(dockyard token ada --forever)\n"),
         ("sh", "if true; then\n"),

@@ -3,21 +3,8 @@
 import re
 from pathlib import Path
 
-from opentelemetry import trace
-
 from dockyard_cli.remote_deployment import RemoteDeployment
 from tests.architecture.source_files import ROOT
-
-tracer = trace.get_tracer(__name__)
-
-
-def check_address(postcode: str) -> bool:
-    with tracer.start_as_current_span("check the address"):
-        return postcode.isdigit()
-
-
-def test_the_example_of_a_span_runs() -> None:
-    assert check_address("20457")
 
 
 def read_block(page: str, language: str) -> str:

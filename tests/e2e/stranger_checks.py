@@ -108,3 +108,5 @@ def test_the_tour_shows_a_pattern_and_the_failure_without_it(stranger: Stranger,
     without, demonstration = local_blocks(row["chapter"])
     for block in (without, demonstration):
         assert missing_from_run(block.output, stranger.paste("make install", ACTIVATE, *block.commands)) == []
+    (example,) = re.findall(r"^Run \S+ with `([^`]+)`", (ROOT / row["chapter"]).read_text(), re.MULTILINE)
+    assert stranger.paste(ACTIVATE, example)

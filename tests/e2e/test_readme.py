@@ -193,8 +193,8 @@ def test_the_readmes_commands_print_the_documented_output(shell: DocumentedComma
 @pytest.mark.parametrize("row", pattern_rows(), ids=lambda row: row["pattern"])
 def test_a_chapters_commands_print_its_outputs_and_spans(shell: DocumentedCommandRunner, row: re.Match[str]) -> None:
     without, demonstration = blocks(row["chapter"])
-    assert missing_from_run(without.output, shell.run(*without.commands)) == []
     shell.run("dockyard up --detach")
+    assert missing_from_run(without.output, shell.run(*without.commands)) == []
     output = shell.run(*demonstration.commands)
     assert missing_from_run(demonstration.output, output) == []
 
@@ -210,18 +210,11 @@ def test_the_shops_commands_print_the_documented_output(shell: DocumentedCommand
 
 
 @pytest.mark.sweep
-def test_authentication_and_tracing_commands_work(shell: DocumentedCommandRunner) -> None:
+def test_the_commands_for_authentication_the_console_and_carts_work(shell: DocumentedCommandRunner) -> None:
     shell.run("dockyard up --detach")
     shell.follow("docs/authentication.md")
     shell.follow("docs/console.md")
     shell.follow("docs/carts.md")
-
-    (example,) = (block for block in blocks("docs/observability.md") if block.output)
-    # The times differ in every run, so only the text after each bar is compared.
-    spans = [line.rpartition("█")[2] for line in example.output if "█" in line]
-    # On a busy machine, the request returns before the checkout has ended, and the command then polls.
-    spans = [span.removesuffix(" rejected 201") for span in spans]
-    shell.check(example.commands, spans)
 
 
 def test_the_quick_start_begins_with_the_demo_and_the_tests() -> None:

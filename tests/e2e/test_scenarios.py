@@ -41,7 +41,7 @@ def start_shop(
 @pytest.fixture(scope="module")
 def protected() -> Iterator[LocalPlatform]:
     """Provide a shop with its own servers, because a scenario stops Redis."""
-    with start_shop(temporary_platform, PlatformOptions()) as platform:
+    with start_shop(temporary_platform, PlatformOptions(store_traces=True)) as platform:
         yield platform
 
 

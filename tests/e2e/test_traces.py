@@ -32,6 +32,7 @@ CALLER_SPAN_ID = "00f067aa0ba902b7"
 TRACESTATE = "rojo=00f067aa0ba902b7"
 ROOT = "order: POST /v1/orders"
 
+PROVIDER_CALL = "payment: psp charge > payment: POST > psp: POST /v1/charges"
 # The first hops of a choreography: each consumer is the child of its publisher.
 CHARGED = (
     "order: publish OrderPlaced > inventory: process OrderPlaced > inventory: publish StockDeducted"
@@ -41,20 +42,20 @@ CHARGED = (
 CONFIRMED = {
     "orchestrated": [
         "order: saga checkout > order: deduct-stock > inventory: deduct-stock",
-        "order: saga checkout > order: charge > payment: charge > payment: psp charge > psp: POST /v1/charges",
+        f"order: saga checkout > order: charge > payment: charge > {PROVIDER_CALL}",
         "order: saga checkout > order: book-shipment > shipping: book-shipment",
         "order: saga checkout > order: confirm-order > order: project OrderConfirmed",
         "order: saga checkout > order: confirm-order > order: publish OrderConfirmed",
     ],
     "tcc": [
-        "order: saga checkout-tcc > order: try hold-stock > inventory: try deduct-stock",
-        "order: saga checkout-tcc > order: try hold-payment > payment: try charge > payment: psp authorise",
-        "order: saga checkout-tcc > order: confirm-shipment > shipping: confirm book-shipment",
+        "order: saga checkout-tcc > order: try deduct-stock > inventory: try deduct-stock",
+        "order: saga checkout-tcc > order: try charge > payment: try charge > payment: psp authorise",
+        "order: saga checkout-tcc > order: confirm book-shipment > shipping: confirm book-shipment",
     ],
     "twophase": [
-        "order: saga checkout-twophase > order: prepare-stock > inventory: prepare deduct-stock",
-        "order: saga checkout-twophase > order: commit-payment > payment: commit charge",
-        "order: saga checkout-twophase > order: commit-shipment > shipping: commit book-shipment",
+        "order: saga checkout-twophase > order: prepare deduct-stock > inventory: prepare deduct-stock",
+        "order: saga checkout-twophase > order: commit charge > payment: commit charge",
+        "order: saga checkout-twophase > order: commit book-shipment > shipping: commit book-shipment",
     ],
     "choreographed": [
         f"{CHARGED} > shipping: publish ShipmentBooked > order: process ShipmentBooked > order: publish OrderConfirmed",
@@ -67,12 +68,12 @@ COMPENSATED = {
         "order: saga checkout > order: compensate charge > payment: compensate charge > payment: psp refund",
     ),
     "tcc": (
-        {"order: saga checkout-tcc", "order: try hold-shipment", "shipping: try book-shipment"},
-        "order: saga checkout-tcc > order: cancel hold-stock > inventory: cancel deduct-stock",
+        {"order: saga checkout-tcc", "order: try book-shipment", "shipping: try book-shipment"},
+        "order: saga checkout-tcc > order: cancel deduct-stock > inventory: cancel deduct-stock",
     ),
     "twophase": (
-        {"order: saga checkout-twophase", "order: prepare-shipment", "shipping: prepare book-shipment"},
-        "order: saga checkout-twophase > order: roll back prepare-stock > inventory: roll back deduct-stock",
+        {"order: saga checkout-twophase", "order: prepare book-shipment", "shipping: prepare book-shipment"},
+        "order: saga checkout-twophase > order: roll back deduct-stock > inventory: roll back deduct-stock",
     ),
     "choreographed": (
         {"shipping: process PaymentCharged"},
@@ -145,6 +146,8 @@ def test_a_confirmed_order_is_one_trace_without_errors(
     )
     kinds = {(span.name.split()[0], span.kind) for span in others if span.name.startswith(("publish", "process"))}
     assert kinds <= {("publish", "producer"), ("process", "consumer")}
+    for span in (span for span in others if span.kind == "client"):
+        assert span.attributes[names.SERVER_ADDRESS] and span.attributes.keys() & {names.RPC_METHOD, names.HTTP_METHOD}
     if mode != "choreographed":
         assert {span.state for span in others if span.kind == "server"} == {TRACESTATE}
 

@@ -1,14 +1,15 @@
-"""Tests that each file in `examples/patterns` does the job of its pattern."""
+"""Tests that each file in `examples/patterns` does the job of its pattern. `make example-NAME` shows one."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from itertools import count
-from typing import Annotated, Any
+from typing import Any
 
 import httpx
 import pytest
-from fastapi import FastAPI, Header, Response
 from sqlalchemy import Table
 from sqlalchemy.schema import CreateTable
 
@@ -17,22 +18,21 @@ from dockyard.messaging import reconciliation
 from examples.patterns import (
     backpressure,
     choreography,
-    circuit_breaker,
     cqrs,
     event_sourcing,
     idempotency,
     outbox,
-    rate_limiting,
-    retry,
     saga,
     tcc,
+    tracing,
 )
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
+from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
-from tests.integration.edge.servers import serve_http
 from tests.running_service import LONG_TIMEOUTS, RunningService, parse_problem, rows, run_service
 from tests.server_processes import NAMESPACE
 from tests.tokens import PEER_SECRET, bearer
+from tests.tracing import recording
 from tests.waiting import until
 
 Run = Callable[..., AbstractAsyncContextManager[RunningService]]
@@ -54,9 +54,19 @@ def run(make_database: DatabaseFactory, clean_redis: str, monkeypatch: pytest.Mo
             await rows(url, str(CreateTable(table)))
         settings |= LONG_TIMEOUTS | {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "lease_seconds": 30}
         async with run_service(service, url, background_tasks=True, **settings) as running:
+            print(f"{service.name} starts")
+            running.http.event_hooks = {"response": [print_exchange]}
             yield running
+            for table in tables:
+                print(f"{service.name} has {table.name} {table.c.keys()}: {await running.rows(f'TABLE {table.name}')}")
 
     return run
+
+
+async def print_exchange(response: httpx.Response) -> None:
+    request, key = response.request, response.request.headers.get("Idempotency-Key")
+    print(request.method, request.url.path, request.content.decode(), f"(key {key})" if key else "")
+    print(" ", response.status_code, (await response.aread()).decode())
 
 
 def calling(**peers: str) -> dict[str, Any]:
@@ -154,43 +164,42 @@ async def test_cqrs_lists_a_customers_own_writes(run: Run) -> None:
         assert (await order.http.get("/orders", headers=bearer("bob"))).json() == []
 
 
-async def test_retry_repeats_a_charge_at_both_levels_with_one_key(run: Run) -> None:
-    provider, keys = FastAPI(), list[str]()
-
-    @provider.post("/charges")
-    async def charge(idempotency_key: Annotated[str, Header()]) -> Response:
-        keys.append(idempotency_key)
-        return Response(status_code=502 if len(keys) <= 3 else 201)  # All attempts of the client's first call fail.
-
-    async with serve_http(provider) as client, run(retry.service, peers={"provider": str(client.base_url)}) as order:
-        assert await finish_checkout(order, {"lamps": 1, "card_token": "tok_ok"}) == "completed"
-    assert len(keys) >= 4 and len(set(keys)) == 1
+SCRIPTS = {
+    "retry": ["attempt 3 gets 503", "the caller gets 201"],
+    "circuit_breaker": ["open: about a week (at once)\nhalf-open: 2 days to 20457\nclosed"],
+    "rate_limiting": ["mallory gets 429, Retry-After", "grace gets 202"],
+}
 
 
-async def test_circuit_breaker_stops_calling_a_failing_carrier(run: Run) -> None:
-    carrier, calls = FastAPI(), list[str]()
-
-    @carrier.get("/estimates")
-    async def estimate(postcode: str) -> Response:
-        calls.append(postcode)
-        return Response('{"days": 2}', status_code=200 if postcode == "0" else 500)
-
-    async with (
-        serve_http(carrier) as client,
-        run(circuit_breaker.service, peers={"carrier": str(client.base_url)}) as shipping,
-    ):
-        days = [(await shipping.http.get(f"/delivery-estimate?postcode={code}")).json()["days"] for code in range(8)]
-    assert (days, len(calls)) == ([2, 7, 7, 7, 7, 7, 7, 7], 5)
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_script_needs_no_setting_database_or_grpc(name: str) -> None:
+    command = [sys.executable, "-X", "importtime", str(ROOT / f"examples/patterns/{name}.py")]
+    result = subprocess.run(command, env={}, capture_output=True, text=True, check=True)
+    assert [text for text in SCRIPTS[name] if text not in result.stdout] == []
+    assert {"sqlalchemy", "asyncpg", "grpc", "httpx"} & set(result.stderr.split()) == {"httpx"}
 
 
-async def test_rate_limiting_gives_each_caller_its_own_quota(run: Run) -> None:
-    async with run(rate_limiting.service) as order:
-        responses = await asyncio.gather(*(order.http.post("/orders") for _ in range(8)))
-        assert {response.status_code for response in responses} == {202, 429}
-        assert (await order.http.post("/orders", headers=bearer("bob"))).status_code == 202
-        for headers, statuses in ((bearer("bob"), {200, 429}), (bearer("acme", "wholesale"), {200})):
-            responses = await asyncio.gather(*(order.http.get("/stock", headers=headers) for _ in range(20)))
-            assert {response.status_code for response in responses} == statuses
+async def test_tracing_connects_the_spans_of_three_services(run: Run) -> None:
+    async def is_shipped() -> bool:
+        return "process OrderPaid" in {span.name for span in spans.get_finished_spans()}
+
+    def draw(parent_id: int | None, depth: int = 0) -> Iterator[str]:
+        for span in sorted(spans.get_finished_spans(), key=lambda span: span.start_time or 0):
+            if (span.parent.span_id if span.parent else None) == parent_id:
+                yield "  " * depth + span.name
+                yield from draw(span.context.span_id, depth + 1)
+
+    with recording() as spans:
+        async with (
+            run(tracing.payment, **PARTICIPANT) as payment,
+            payment.serve_grpc("internal") as address,
+            run(tracing.order, **calling(payment=address)) as order,
+            run(tracing.shipping),
+        ):
+            await post(order, {"sku": "lamp"})
+            await until(is_shipped)
+    print("The trace:", *draw(None), sep="\n")
+    assert {"POST /orders", "  " * 4 + "check for fraud", "  " * 5 + "choose a carrier"} <= set(draw(None))
 
 
 async def test_backpressure_refuses_orders_until_shipping_has_caught_up(

@@ -26,6 +26,11 @@ def test_the_environment_has_the_wheel_but_not_the_shop(project: UserShell) -> N
     project.run("if python -c 'import shop' || python -c 'import lab'; then false; fi")
 
 
+@pytest.mark.parametrize("name", ["retry", "circuit_breaker", "rate_limiting"])
+def test_a_standalone_example_runs(project: UserShell, name: str) -> None:
+    assert project.run(f"python '{ROOT}/examples/patterns/{name}.py'")
+
+
 def test_the_wheel_has_every_file_of_the_packages_and_valid_metadata() -> None:
     """The wheel is built from the source distribution, so that has them too."""
     command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "dockyard", "dockyard_cli"]

@@ -22,7 +22,7 @@ from dockyard.admin.types import (
 )
 from dockyard.auth.identity import current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
-from dockyard.http.app import idempotency_key
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import PageToken, RequestBody, StrictJsonRoute
 from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX
 from dockyard.validation import JUSTIFICATION, KEYWORD, TRANSACTION_ID

@@ -162,6 +162,7 @@ def summarise(stored: StoredSaga, saga: CompiledSaga | None) -> DistributedTrans
     return replace(
         summary,
         reason=(state.parked + blocks if state.parked else "") or summary.reason,
+        mode=plan.mode,
         skippable=target.skippable,
         step=current_step(plan, state),
         signals={step.name: describe_type(step.result_codec) for step in plan.signal_steps if step.name in awaited},

@@ -38,6 +38,7 @@ class DistributedTransactionSummary:
         wake_at: When a waiting saga continues at the latest, by the database's clock.
         signals: The waits for a signal that a waiting saga has reached, each with the signal's type and its fields.
         business_key: The key with which the saga was started, or empty.
+        mode: Tells a saga from TCC and two-phase commit, in which `compensated` means cancelled or rolled back.
     """
 
     transaction_id: str
@@ -57,6 +58,7 @@ class DistributedTransactionSummary:
     wake_at: datetime | None = None
     signals: Mapping[str, str] = field(default_factory=dict)
     business_key: str = ""
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

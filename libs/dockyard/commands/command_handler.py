@@ -44,6 +44,7 @@ from dockyard.payloads import Codec, codec_for
 from dockyard.personal_data import refuse_personal_data
 from dockyard.request.caller import ClientKey
 from dockyard.request.metadata import callers_key, report_command
+from dockyard.telemetry.tracing import ensure_trace
 from dockyard.timers.firing import declare_timers
 from dockyard.transaction import Transaction
 
@@ -164,6 +165,10 @@ class CommandHandler(Generic[RequestT, ResultT]):
         name = name_of(self.function)
         remedy = f"write `await {name}.function(tx, request)`, or run it after the commit with `tx.schedule`"
         refuse_inside_transaction(f"await the command {name}", remedy)
+        with ensure_trace(f"command {self.name}"):
+            return await self._execute_once(request, key, fingerprint)
+
+    async def _execute_once(self, request: RequestT, key: str | None, fingerprint: object) -> CommandResult[ResultT]:
         if key is None:
             return await self._submit(_CommandRequest(request))
         content = fingerprint_of(request if fingerprint is None else fingerprint, declared=self.request_type)

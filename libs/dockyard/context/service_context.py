@@ -110,7 +110,8 @@ class ServiceContext:
             )
             self._lifecycle.exit_stack.push_async_callback(channel.close)
             policy = self._safeguards.call_policy(peer, self.clock)
-            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, policy, peer_metadata(self.settings, peer))
+            metadata = peer_metadata(self.settings, peer)
+            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, policy, metadata, address)
         return self._grpc_clients[peer]
 
     def http_client(

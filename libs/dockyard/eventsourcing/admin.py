@@ -12,7 +12,7 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
 from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS
-from dockyard.http.app import idempotency_key
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 from dockyard.request.metadata import callers_key
 from dockyard.telemetry.logs import get_logger

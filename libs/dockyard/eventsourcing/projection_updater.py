@@ -6,34 +6,29 @@ starts, because a new version may contain a fix. A stream that keeps killing the
 projection is rebuilt. See docs/patterns/cqrs.md.
 """
 
-from __future__ import annotations
-
-from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import dataclass
-from functools import cache, partial
+from collections.abc import Collection, Sequence
+from functools import partial
 from itertools import groupby
-
-from sqlalchemy import TextClause, text
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.errors import DATABASE_ERRORS, sqlstate, translate_errors
 from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
-from dockyard.eventsourcing.position import LAST_POSITION_SQL
+from dockyard.eventsourcing.checkpoint import (
+    LIVE_PREFIX,
+    SELECT_STATE,
+    Checkpoint,
+    ProjectionHandler,
+    QuarantineStats,
+    project_next_events,
+    with_prefix,
+)
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
-
-# One transaction applies at most this many events.
-BATCH_SIZE_MAX = 500
-# Selects the live checkpoint and quarantine. A rebuild has copies of them under another prefix.
-LIVE_PREFIX = "dockyard."
-
-# Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
-ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]
 
 log = get_logger(__name__)
 
@@ -57,6 +52,7 @@ class ProjectionUpdater:
     ) -> None:
         self._statement = partial(with_prefix, prefix=prefix)
         self._database = database
+        self._checkpoint = Checkpoint(name, stream_types, prefix)
         self._stream_types = stream_types
         self._name = name
         self._apply = apply
@@ -67,23 +63,11 @@ class ProjectionUpdater:
         self._unrecorded: dict[str, Exception] = {}
 
     async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
-        """Read the events after the checkpoint, move it, and apply them. One transaction does all, or nothing."""
-        position, quarantine = await self._lock_checkpoint(connection)
-        page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
-        if page.reached <= position:
-            return page, quarantine
-        # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
-        stream_ids = [event.stream_id for event in page.events]
-        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
-        quarantined = set(await connection.scalar(self._statement(ADVANCE_CHECKPOINT), params))
-        events = [
-            event
-            for event in page.events
-            if event.stream_type in self._stream_types and event.stream_id not in quarantined
-        ]
-        if events:
-            await apply(connection, events)
-        return page, quarantine
+        if self._is_first_batch:
+            await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
+            await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
+        page = await project_next_events(connection, self._checkpoint, apply)
+        return page, self._checkpoint.quarantine
 
     async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         async with self._database.transaction(is_background=True) as connection:
@@ -96,13 +80,6 @@ class ProjectionUpdater:
         for event in advanced[0].events:
             self._unrecorded.pop(event.stream_id, None)
         return advanced
-
-    async def _lock_checkpoint(self, connection: Connection) -> tuple[int, QuarantineStats]:
-        if self._is_first_batch:
-            await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
-            await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
-        ((position, *quarantine),) = await connection.execute(self._statement(LOCK_STATE), {"name": self._name})
-        return position, QuarantineStats(*quarantine)
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
         """Apply the next batch of events to the read model, then retry the event streams that failed earlier, if due.
@@ -151,7 +128,7 @@ class ProjectionUpdater:
     async def _retry_quarantined(self) -> None:
         """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
         async with self._database.transaction(is_background=True) as connection:
-            position, _ = await self._lock_checkpoint(connection)
+            position = await self._checkpoint.lock(connection)
             due = await connection.execute(
                 self._statement(SELECT_DUE), {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX}
             )
@@ -209,21 +186,6 @@ class ProjectionUpdater:
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class QuarantineStats:
-    """Statistics on the event streams that a projection has quarantined because it could not apply them.
-
-    Attributes:
-        count: Number of quarantined streams.
-        oldest_age_seconds: Time since the earliest of them was quarantined.
-        is_due: True if at least one stream is due for a retry.
-    """
-
-    count: int = 0
-    oldest_age_seconds: float = 0.0
-    is_due: bool = False
-
-
 # A quarantined stream is retried without a limit.
 RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=3600.0)
 # Maximum number of quarantined streams retried in one transaction.
@@ -236,24 +198,6 @@ CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED
 
 # In these statements, `{prefix}` selects the live checkpoint and quarantine, or a rebuild's copies of them.
 INSERT_CHECKPOINT = "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
-# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
-# `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
-STATE_SQL = """
-    SELECT sequence, count, seconds, is_due
-      FROM {prefix}projections AS checkpoint CROSS JOIN LATERAL (
-            SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
-                   coalesce(min(retry_at) <= now(), false) AS is_due
-              FROM {prefix}quarantined_streams WHERE projection = checkpoint.name) AS quarantine
-     WHERE name = :name
-"""
-LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
-SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
-# Also returns those of the given streams that are quarantined.
-ADVANCE_CHECKPOINT = """
-    UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
-    RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
-                     WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
-"""
 QUARANTINE_STREAM = """
     INSERT INTO {prefix}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
     VALUES (:name, :stream_id, :reason, :from_position, now() + make_interval(secs => :delay_seconds))
@@ -266,12 +210,6 @@ SELECT_DUE = """
 """
 MARK_ALL_DUE = "UPDATE {prefix}quarantined_streams SET retry_at = now() WHERE projection = :name"
 RELEASE_STREAM = "DELETE FROM {prefix}quarantined_streams WHERE projection = :name AND stream_id = :stream_id"
-
-
-@cache
-def with_prefix(statement: str, prefix: str) -> TextClause:
-    """Return a fixed statement on the live checkpoint and quarantine, or on a rebuild's copies of them."""
-    return text(statement.format(prefix=prefix))
 
 
 def _is_poison_event_error(error: Exception) -> bool:

@@ -12,8 +12,9 @@ from dockyard.clock import Clock, fail_on_stray_cancellation, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, InvalidRequestError, UnavailableError
+from dockyard.eventsourcing.checkpoint import ProjectionHandler, QuarantineStats
 from dockyard.eventsourcing.position import START_POSITION
-from dockyard.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
+from dockyard.eventsourcing.projection_updater import ProjectionUpdater
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.jobs.suspects import AttemptGuard
 from dockyard.process import lag_registry, progress

@@ -33,7 +33,8 @@ from dockyard.db.batch_sql import text_arrays
 from dockyard.db.connection import Connection, Row
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
-from dockyard.eventsourcing.projection_updater import LIVE_PREFIX, ProjectionHandler, ProjectionUpdater, with_prefix
+from dockyard.eventsourcing.checkpoint import LIVE_PREFIX, ProjectionHandler, with_prefix
+from dockyard.eventsourcing.projection_updater import ProjectionUpdater
 from dockyard.eventsourcing.store import StoredEvent
 from dockyard.eventsourcing.table_uses import count_other_uses, describe_other_write
 from dockyard.process.failpoints import declare_failpoints, failpoint

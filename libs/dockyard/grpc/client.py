@@ -1,5 +1,6 @@
 """gRPC client helpers: a reconnecting channel, and unary calls with a deadline, tracing and typed errors."""
 
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
 from typing import Any, TypeVar, cast
@@ -66,11 +67,15 @@ def create_channel(
 
 
 async def call_unary(
-    method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float, metadata: Sequence[tuple[str, str]] = ()
+    method: Callable[..., Awaitable[R]],
+    request: Any,
+    timeout_seconds: float,
+    metadata: Sequence[tuple[str, str]] = (),
+    address: str = "",
 ) -> R:
     """Make one unary gRPC call with a timeout, propagating the trace and the request metadata.
 
-    `metadata` is sent as well, for example `[("authorization", "Bearer TOKEN")]`.
+    `metadata` is sent as well, for example `[("authorization", "Bearer TOKEN")]`. `address` is for the span.
 
     Raises:
         UnavailableError: If the call was not sent.
@@ -79,13 +84,21 @@ async def call_unary(
     """
     begin_request()  # An enclosing outside call may now have an effect.
     name = _find_method_name(request.DESCRIPTOR)
-    with child_span(name, kind=SpanKind.CLIENT, attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}):
+    attributes = {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name, **describe_address(address)}
+    with child_span(name, kind=SpanKind.CLIENT, attributes=attributes):
         headers = dict(current_request().headers)
         propagate.inject(headers)
         try:
             return await method(request, timeout=timeout_seconds, metadata=(*headers.items(), *metadata))
         except grpc.aio.AioRpcError as error:
             raise from_rpc_error(error) from error
+
+
+def describe_address(address: str) -> dict[str, str | int]:
+    """Return the span attributes of a channel's address. A list of servers stays whole."""
+    if match := re.fullmatch(r"(?:dns:/*)?([\w.-]+):(\d+)", address):
+        return {names.SERVER_ADDRESS: match[1], names.SERVER_PORT: int(match[2])}
+    return {names.SERVER_ADDRESS: address} if address else {}
 
 
 @cache

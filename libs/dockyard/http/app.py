@@ -1,33 +1,29 @@
 """The FastAPI application that every service shares: tracing, metrics, problem details and idempotency keys."""
 
-import hashlib
 import inspect
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import lru_cache
-from typing import Annotated, Any, cast
+from typing import Any, cast
 
 from anyio import BrokenResourceError
-from fastapi import APIRouter, Depends, FastAPI, Header, Request, Response, Security
+from fastapi import APIRouter, FastAPI, Request, Response, Security
 from fastapi.concurrency import run_in_threadpool
 from fastapi.exceptions import RequestValidationError
 from fastapi.middleware import Middleware
 from fastapi.middleware.cors import CORSMiddleware
 from fastapi.routing import APIRoute, iter_route_contexts
 from fastapi.utils import generate_unique_id
-from msgspec import structs
 from opentelemetry import trace
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from dockyard import validation
 from dockyard.auth.declarations import find_dependencies, find_mounted_apps, find_rules, iter_endpoints
 from dockyard.auth.routes import (
     APP_KEY,
-    CALLER_KEY,
     anonymous,
     get_service_app,
     identifies_caller,
@@ -37,6 +33,7 @@ from dockyard.clock import SystemClock
 from dockyard.db.errors import describe_unstorable_value
 from dockyard.errors import DockyardError, StartupError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import JsonLimitsMiddleware
 from dockyard.http.limits import MAX_BODY_BYTES, SMALL_BODY_BYTES
 from dockyard.http.matched_route import PROBE_PATHS, get_matched_route, is_probe
@@ -44,14 +41,12 @@ from dockyard.http.normalisation import DetachFromClientMiddleware, RequestNorma
 from dockyard.http.openapi import complete_openapi
 from dockyard.http.problem_details import (
     HTTP_METHODS,
-    IDEMPOTENCY_KEY,
     on_dockyard_error,
     on_http_exception,
     on_validation_error,
     problem_response,
 )
 from dockyard.process import lag_registry, progress
-from dockyard.request.caller import ClientKey
 from dockyard.request.metadata import (
     BACKGROUND_METADATA,
     PRIORITY_HEADER,
@@ -60,7 +55,6 @@ from dockyard.request.metadata import (
     RequestMetadata,
     current_request,
     parse_priority,
-    set_request_metadata,
     use_request_metadata,
 )
 from dockyard.telemetry import metrics
@@ -423,43 +417,6 @@ def _method_label(scope: Scope) -> str:
 
 
 # Async, because FastAPI runs a synchronous dependency in a thread.
-async def idempotency_key(
-    request: Request,
-    key: Annotated[
-        str,
-        Header(
-            alias=IDEMPOTENCY_KEY,
-            min_length=1,
-            max_length=validation.IDEMPOTENCY_KEY.max_length,
-            pattern=validation.IDEMPOTENCY_KEY.pattern,
-            description="A retry with the same key has no second effect. Change the key for each new request.",
-            examples=["8e03978e-40d5-43e8-bc93-6894a57f9324"],
-        ),
-    ],
-) -> str:
-    """Return the request's `Idempotency-Key` header, as a FastAPI dependency.
-
-    A missing or invalid key results in 400. See draft-ietf-httpapi-idempotency-key-header.
-    """
-    set_request_metadata(structs.replace(current_request(), has_idempotency_key=True))
-    media_type = request.headers.get("Content-Type", "application/json").partition(";")[0]
-    if not media_type.endswith("json"):  # A form has been consumed, and an upload should not be buffered.
-        return key
-    target = ascii((request.method, request.scope["path"], request.scope["query_string"])).encode()
-    if not _has_caller(request.scope):
-        # The route may check a credential itself. Another user's equal request must then not count as a retry.
-        target += "".join([*request.headers.getlist("Authorization"), *request.headers.getlist("Cookie")]).encode()
-    client_key = ClientKey(key)
-    client_key.http_digest, client_key.first_uses = hashlib.sha256(target + await request.body()).digest(), {}
-    return client_key
-
-
-def _has_caller(scope: Scope) -> bool:
-    return CALLER_KEY in scope or any(map(identifies_caller, find_rules(get_matched_route(scope))))
-
-
-IdempotencyKey = Annotated[str, Depends(idempotency_key)]
-"""The type of a route's parameter that receives the required `Idempotency-Key` header."""
 
 
 def parse_prefer_wait(prefer: str) -> float:

@@ -22,7 +22,9 @@ class HttpInDoubtError(InDoubtError, httpx.TransportError):
 def to_http_error(error: DockyardError, *, is_in_doubt: bool) -> DockyardError:
     """Convert the last failure of a call to an error that `except httpx.TimeoutException` and the like can catch."""
     httpx_class: type = httpx.TransportError
-    if isinstance(error.__cause__, TimeoutError):
+    if isinstance(error.__cause__, httpx.TransportError) and not isinstance(error.__cause__, DockyardError):
+        httpx_class = type(error.__cause__)
+    elif isinstance(error.__cause__, TimeoutError):
         httpx_class = httpx.ReadTimeout if is_in_doubt else httpx.ConnectTimeout
     elif error.code == "peer-unreachable" and not is_in_doubt:
         httpx_class = httpx.ConnectError

@@ -37,7 +37,7 @@ class _SendError(Exception):
     """A wrapper that hides a connection error from aiohttp, which would otherwise repeat some requests by itself."""
 
 
-class HttpClientConnectionPool:
+class HttpClientConnectionPool(httpx.AsyncBaseTransport):
     """A pool of outgoing keep-alive HTTP connections that are all replaced as soon as one breaks or times out.
 
     After a failover, or when a firewall has dropped idle connections, the others are stale too. Finding that out one

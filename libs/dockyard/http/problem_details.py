@@ -146,15 +146,19 @@ async def on_dockyard_error(request: HTTPConnection, error: Exception) -> Any:
 
 def to_problem_response(error: DockyardError, scope: Scope) -> Response:
     """Convert an error to a problem details response, with `Retry-After` if the error has a retry delay."""
+    status, headers = to_http_status(error), build_error_headers(error)
+    return problem_response(status, error.code, error.message, scope, details=error.details, headers=headers)
+
+
+def build_error_headers(error: DockyardError) -> dict[str, str]:
+    """Return the response headers for an error, such as `Retry-After`."""
     retry_seconds = get_retry_after(error)
     headers = {"Retry-After": str(math.ceil(retry_seconds))} if retry_seconds else {}
     if isinstance(error, RateLimitedError):
         headers.update(error.details)
     if challenge := _bearer_challenge(error):
         headers["WWW-Authenticate"] = challenge
-    return problem_response(
-        to_http_status(error), error.code, error.message, scope, details=error.details, headers=headers
-    )
+    return headers
 
 
 def _bearer_challenge(error: DockyardError) -> str:

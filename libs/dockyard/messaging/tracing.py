@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from msgspec.structs import replace
+from opentelemetry.context import Context
 from opentelemetry.trace import Span, SpanKind
 
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
@@ -16,9 +17,11 @@ from dockyard.telemetry import names
 from dockyard.telemetry.tracing import (
     batch_context,
     format_traceparent,
+    has_trace,
     record_error,
     restore_context,
     start_child_span,
+    tracer,
     use_context,
 )
 
@@ -75,4 +78,6 @@ def _start_span(operation: str, operation_type: str, kind: SpanKind, event: Outg
         names.EVENT_SUBJECT: event.subject,
     }
     name = f"{operation} {event.type.rpartition('.')[2]}"
-    return start_child_span(name, restore_context(event.traceparent), kind=kind, attributes=attributes)
+    if not has_trace(parent := restore_context(event.traceparent)):  # For example, a record from another system.
+        return tracer.start_span(name, Context(), kind, attributes)
+    return start_child_span(name, parent, kind=kind, attributes=attributes)

@@ -1,6 +1,7 @@
 """The command that performs, confirms or compensates an action, and the listeners for outcomes that come later."""
 
 import math
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import Context as Variables
 from contextvars import copy_context
@@ -130,3 +131,21 @@ def outcome_listeners(_: FrameworkContext) -> list[OutcomeListener]:
     Get it with `context.get`, and append to it at startup.
     """
     return []
+
+
+SPAN_VERBS = {
+    (ExecutionMode.IMMEDIATE, Operation.CONFIRM): "confirm",
+    (ExecutionMode.IMMEDIATE, Operation.UNDO): "compensate",
+    (ExecutionMode.RESERVE, Operation.DO): "try",
+    (ExecutionMode.RESERVE, Operation.CONFIRM): "confirm",
+    (ExecutionMode.RESERVE, Operation.UNDO): "cancel",
+    (ExecutionMode.PREPARE, Operation.DO): "prepare",
+    (ExecutionMode.PREPARE, Operation.CONFIRM): "commit",
+    (ExecutionMode.PREPARE, Operation.UNDO): "roll back",
+}
+
+
+def name_span(step: str, mode: ExecutionMode, operation: Operation) -> str:
+    """Return the name of a command's span, in the coordinator and the participant. It omits the ids in a key."""
+    verb, name = SPAN_VERBS.get((mode, operation), ""), re.split("[.:]", step)[0]
+    return f"{verb} {name}".lstrip()

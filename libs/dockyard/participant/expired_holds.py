@@ -19,9 +19,11 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.queue import LEASE_SECONDS_MIN, JobKind, JobQueue
 from dockyard.jobs.table import Job
 from dockyard.participant.action import Action
-from dockyard.participant.action_command import ActionCommand
+from dockyard.participant.action_command import ActionCommand, name_span
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
+from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import root_span
 
 SWEEP_KIND = "sweep:holds"
 # The number of distributed transactions in one request to the coordinator.
@@ -138,5 +140,7 @@ class HoldResolver:
         """Confirm or cancel a hold. The coordinator's command is then a duplicate."""
         hold = job.attributes
         operation = Operation(hold["operation"])
-        await self._execute(ActionCommand(action, hold["subject"], operation, None, hold["step"], mode, hold["by"]))
-        log.info("expired hold resolved", extra={"transaction_id": hold["subject"], "operation": operation.value})
+        transaction_id = hold["subject"]
+        with root_span(name_span(hold["step"], mode, operation), attributes={names.TRANSACTION_ID: transaction_id}):
+            await self._execute(ActionCommand(action, transaction_id, operation, None, hold["step"], mode, hold["by"]))
+            log.info("expired hold resolved", extra={"transaction_id": transaction_id, "operation": operation.value})

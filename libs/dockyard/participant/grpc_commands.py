@@ -33,7 +33,7 @@ from dockyard.execution_mode import ExecutionMode
 from dockyard.grpc.validation import validate_message
 from dockyard.idempotency.barrier import BarrierKey, Operation
 from dockyard.participant.action import Action, RequestT
-from dockyard.participant.action_command import OPERATIONS_FROM_PROTO, ActionCommand
+from dockyard.participant.action_command import OPERATIONS_FROM_PROTO, ActionCommand, name_span
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payloads import check_size, to_safe_text
 from dockyard.request.metadata import Priority, RequestMetadata, current_request, set_request_metadata
@@ -60,17 +60,7 @@ MODES_FROM_PROTO: Mapping[participant_pb2.ExecutionMode.ValueType, ExecutionMode
     participant_pb2.EXECUTION_MODE_RESERVE: ExecutionMode.RESERVE,
     participant_pb2.EXECUTION_MODE_PREPARE: ExecutionMode.PREPARE,
 }
-# A command's span is named after its step, with one of these verbs in front.
-SPAN_VERBS = {
-    (ExecutionMode.IMMEDIATE, Operation.CONFIRM): "confirm",
-    (ExecutionMode.IMMEDIATE, Operation.UNDO): "compensate",
-    (ExecutionMode.RESERVE, Operation.DO): "try",
-    (ExecutionMode.RESERVE, Operation.CONFIRM): "confirm",
-    (ExecutionMode.RESERVE, Operation.UNDO): "cancel",
-    (ExecutionMode.PREPARE, Operation.DO): "prepare",
-    (ExecutionMode.PREPARE, Operation.CONFIRM): "commit",
-    (ExecutionMode.PREPARE, Operation.UNDO): "roll back",
-}
+RPC_ATTRIBUTES = {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: "dockyard.v1.ParticipantService/Execute"}
 # By the field that is set in a command's result.
 COMMAND_COUNTERS = {
     field: metrics.COMMANDS.labels(outcome)
@@ -217,7 +207,9 @@ def _fit_into_response(results: list[participant_pb2.Result]) -> list[participan
     return results
 
 
-async def execute_command(command: participant_pb2.Command, execute: CommandExecutor) -> participant_pb2.Result:
+async def execute_command(
+    command: participant_pb2.Command, execute: CommandExecutor, kind: SpanKind = SpanKind.SERVER
+) -> participant_pb2.Result:
     """Execute one saga command received over gRPC, and return its protobuf result.
 
     An error is returned in the result, as a rejection (final) or a fault (retriable), and is not raised. An unexpected
@@ -225,7 +217,7 @@ async def execute_command(command: participant_pb2.Command, execute: CommandExec
     """
     try:
         with fail_on_stray_cancellation():
-            result = _success_result(command, await _execute_traced(command, execute))
+            result = _success_result(command, await _execute_traced(command, execute, kind))
     except PendingError as pending:
         PENDING_COUNTER.inc()
         return _pending_result(pending)
@@ -240,19 +232,19 @@ async def execute_command(command: participant_pb2.Command, execute: CommandExec
     return result
 
 
-async def _execute_traced(command: participant_pb2.Command, execute: CommandExecutor) -> bytes:
+async def _execute_traced(command: participant_pb2.Command, execute: CommandExecutor, kind: SpanKind) -> bytes:
     command.step = command.step or command.action
     validate_command(command)
     set_request_metadata(_request_metadata(command))
-    verb = SPAN_VERBS.get((MODES_FROM_PROTO[command.mode], OPERATIONS_FROM_PROTO[command.operation]), "")
+    name = name_span(command.step, MODES_FROM_PROTO[command.mode], OPERATIONS_FROM_PROTO[command.operation])
     attributes: dict[str, str | int] = {
-        names.RPC_SYSTEM: "grpc",
+        **(RPC_ATTRIBUTES if kind is SpanKind.SERVER else {}),
         names.TRANSACTION_ID: command.transaction_id,
         names.ATTEMPT: command.attempt,
     }
     with (
         use_context(_trace_context(command)),
-        child_span(f"{verb} {command.step}".lstrip(), kind=SpanKind.SERVER, attributes=attributes),
+        child_span(name, kind=kind, attributes=attributes),
     ):
         return await execute(command)
 

@@ -23,6 +23,10 @@ Outgoing calls
     visas = service.http_client("visas")
     response = await visas().post("/applications", json=application, headers={"Idempotency-Key": trip_id})
     ```
+
+Without a service
+    `rate_limit` works on any FastAPI application, `ResilientTransport` in any `httpx.AsyncClient`, and `CircuitBreaker`
+    around any async call. They need no database and no setting.
 """
 
 import lazy_loader

@@ -2,9 +2,11 @@ from .admission import AdmissionController as AdmissionController
 from .admission_http import admit as admit
 from .admission_http import priority as priority
 from .circuit_breaker import BreakerConfig as BreakerConfig
+from .circuit_breaker import CircuitBreaker as CircuitBreaker
 from .failure_classification import EARLIER_ATTEMPT_IN_DOUBT as EARLIER_ATTEMPT_IN_DOUBT
 from .failure_classification import HttpNotDeliveredError as HttpNotDeliveredError
 from .failure_classification import retry_after_seconds as retry_after_seconds
 from .gcra import RateLimitPolicy as RateLimitPolicy
 from .grpc_service_client import GrpcServiceClient as GrpcServiceClient
-from .http_client import BREAKER_KEY as BREAKER_KEY
+from .http_transport import BREAKER_KEY as BREAKER_KEY
+from .http_transport import ResilientTransport as ResilientTransport

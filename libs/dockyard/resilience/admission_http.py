@@ -5,29 +5,30 @@ See docs/patterns.md and ADR 10.
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from functools import partial
+from functools import cache, partial
 from typing import Annotated
 
-from fastapi import Depends, FastAPI, Request, Response
+from fastapi import Depends, FastAPI, HTTPException, Request, Response
 from fastapi.requests import HTTPConnection
 from msgspec.structs import replace
+from redis.asyncio import Redis
 from starlette.datastructures import Headers
 from starlette.types import Scope
 
 from dockyard import validation
 from dockyard.auth.declarations import find_rules
-from dockyard.auth.routes import CALLER_HOOKS_KEY, CALLER_KEY, OWN_RULES, get_service_app, identify
+from dockyard.auth.routes import APP_KEY, CALLER_HOOKS_KEY, CALLER_KEY, OWN_RULES, get_service_app, identify
 from dockyard.clock import SystemClock
-from dockyard.errors import DockyardError, OverloadedError, UnauthenticatedError
-from dockyard.http.app import idempotency_key
+from dockyard.errors import DockyardError, OverloadedError, RateLimitedError, UnauthenticatedError
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.matched_route import get_matched_route, route_path
-from dockyard.http.problem_details import IDEMPOTENCY_KEY, to_problem_response
+from dockyard.http.problem_details import IDEMPOTENCY_KEY, build_error_headers, to_problem_response
 from dockyard.request.caller import Caller, ClientKey
 from dockyard.request.metadata import Priority, current_request, record_command_replays, set_request_metadata
 from dockyard.resilience.admission import AdmissionController, ReplayCheck, ReplayCheckBudget
 from dockyard.resilience.default_rate_limit import DefaultRateLimit, release_default_quota
 from dockyard.resilience.gcra import RateLimitPolicy
-from dockyard.resilience.rate_limiter import RateLimiter
+from dockyard.resilience.rate_limiter import LocalRateLimiter, RateLimiter, RedisRateLimiter
 from dockyard.telemetry import metrics
 
 # The limits of the controller that `admit` uses if the service declares none.
@@ -37,6 +38,10 @@ _IS_COUNTED = "dockyard.is_counted"
 
 Dependency = Callable[..., Awaitable[None]]
 RateLimit = str | RateLimitPolicy
+
+
+class _TooManyRequestsError(HTTPException):
+    """A `RateLimitedError` for an application without a service, which has no handler for Dockyard's errors."""
 
 
 def get_admission_controller(app: FastAPI) -> AdmissionController:
@@ -49,16 +54,29 @@ def get_admission_controller(app: FastAPI) -> AdmissionController:
     return controller
 
 
+def get_rate_limiter(app: FastAPI) -> RateLimiter:
+    """Return an application's rate limiter. If no service has given it one, it counts in this process."""
+    if not hasattr(app.state, "dockyard_rate_limiter"):
+        app.state.dockyard_rate_limiter = LocalRateLimiter(SystemClock())
+    limiter: RateLimiter = app.state.dockyard_rate_limiter
+    return limiter
+
+
+@cache
+def _get_redis_limiter(redis: Redis) -> RateLimiter:
+    if not isinstance(redis, Redis):
+        raise TypeError("`redis` must be a client from `redis.asyncio.Redis.from_url(URL)`")
+    return RedisRateLimiter(redis, "dockyard:rate", SystemClock())
+
+
 @asynccontextmanager
 async def use_quota(
-    app: FastAPI, policy: RateLimit, client: str, is_replay: ReplayCheck | None
+    limiter: RateLimiter, policy: RateLimit, client: str, is_replay: ReplayCheck | None
 ) -> AsyncIterator[dict[str, str]]:
     """Count the request that a block handles against a client's quota. See `Service.rate_limited`."""
-    limiter: RateLimiter | None = getattr(app.state, "rate_limiter", None)
-    if limiter is None:
-        raise RuntimeError("rate_limit needs a rate limiter: use it on the app of a running Service")
     policy = RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy
-    await release_default_quota(client)
+    if (caller := current_request().caller) and caller.id == client:
+        await release_default_quota()
     decision = await limiter.acquire(policy, client)
     headers = dict(decision.headers)
 
@@ -67,6 +85,7 @@ async def use_quota(
 
     if not decision.allowed:
         if not await may_replay():
+            await release_default_quota()
             decision.raise_if_denied()
         yield headers
         return
@@ -74,6 +93,10 @@ async def use_quota(
     with record_command_replays() as replays:
         try:
             yield headers
+        except (RateLimitedError, _TooManyRequestsError):
+            if not replays:  # Another limit has refused the request, and no command has run for it.
+                await limiter.release(policy, client)
+            raise
         finally:
             with suppress(DockyardError):  # The quota then stays used.
                 if replays and all(replays) and await may_replay():
@@ -141,7 +164,7 @@ async def identify_client(request: HTTPConnection) -> str | None:
 
     Return None if an `access_rule` has yet to identify the caller.
     """
-    if CALLER_KEY not in request.scope:
+    if APP_KEY in request.scope and CALLER_KEY not in request.scope:
         if any(rule in OWN_RULES for rule in find_rules(get_matched_route(request.scope))):
             return None
         with suppress(UnauthenticatedError):  # The route's access rule decides whether it needs a valid token.
@@ -152,13 +175,17 @@ async def identify_client(request: HTTPConnection) -> str | None:
 
 
 def rate_limit(
-    policy: RateLimit | Callable[[], RateLimit], *, key: Callable[..., Awaitable[str | None] | str] = identify_client
+    policy: RateLimit | Callable[[], RateLimit],
+    *,
+    key: Callable[..., Awaitable[str | None] | str] = identify_client,
+    redis: Redis | None = None,
 ) -> Dependency:
     """Create a FastAPI dependency that rate-limits each client and reports its quota in `RateLimit` headers.
 
-    Uses GCRA (ITU-T I.371) in one Redis script, so the limit is shared by all replicas. It is per process if the
-    service has no Redis, or while Redis is unavailable. As with any FastAPI dependency, the headers are not added to a
-    `Response` object that a route returns itself. In a gRPC servicer, use `Service.rate_limited`.
+    It works on any FastAPI application, and uses GCRA (ITU-T I.371). With Redis, all replicas share the limit. Without
+    it, or while it is unavailable, each process counts alone. A request that one limit refuses uses nothing of another.
+    As with any FastAPI dependency, the headers are not added to a `Response` object that a route returns itself. In a
+    gRPC servicer, use `Service.rate_limited`.
 
     With the default `key`, it replaces the default rate limit of an authenticated route, `RATE_LIMIT_PER_10S`.
 
@@ -170,21 +197,31 @@ def rate_limit(
         policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
             A function is called for each request, so it can read the service's settings.
         key: A dependency that returns the identity to limit by. Defaults to `Caller.id` of the request's caller, or
-            to the client's IP address if it has none.
+            to the client's IP address if it has none. Behind a proxy, let the server trust its forwarded headers.
+        redis: A client of `redis.asyncio`. All processes that use its database share each policy's quota. Defaults to
+            the service's Redis, if there is one.
 
     Raises:
         ValueError: The policy cannot be parsed.
-        OverloadedError: At request time, with the code `rate-limited`; becomes 429 with ``Retry-After``.
+        OverloadedError: At request time, with the code `rate-limited`; becomes 429 with ``Retry-After``. Without a
+            service, it is an `HTTPException`.
     """
     parsed = RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy
+    own_limiter = None if redis is None else _get_redis_limiter(redis)
 
     async def count_request(
         request: HTTPConnection, response: Response, client: Annotated[str | None, Depends(key)]
     ) -> AsyncIterator[None]:
         async def count(client: str) -> None:
             current = parsed() if callable(parsed) else parsed
-            quota = use_quota(get_service_app(request), current, client, _create_replay_check(request))
-            response.headers.update(await stack.enter_async_context(quota))
+            limiter = own_limiter or get_rate_limiter(get_service_app(request))
+            quota = use_quota(limiter, current, client, _create_replay_check(request))
+            try:
+                response.headers.update(await stack.enter_async_context(quota))
+            except RateLimitedError as error:
+                if APP_KEY in request.scope:
+                    raise
+                raise _TooManyRequestsError(429, error.message, build_error_headers(error)) from None
 
         async with AsyncExitStack() as stack:
             if client is None and key is identify_client:

@@ -26,7 +26,7 @@ R = TypeVar("R")
 class CallPolicy:
     """The circuit breaker, bulkhead, retry budget and hedging that all of a process's calls to one dependency share.
 
-    `ResilientHttpClient` applies a policy to HTTP requests, and `GrpcServiceClient` to gRPC calls.
+    `ResilientTransport` applies a policy to HTTP requests, and `GrpcServiceClient` to gRPC calls.
 
     Args:
         peer: The dependency's name in errors and metrics.

@@ -1,23 +1,21 @@
 """A circuit breaker (Nygard, "Release It!"): calls to an unhealthy dependency fail fast.
 
-pybreaker runs every call and holds the three states. This module adds what it lacks in each:
+pybreaker gets the outcome of each call. It opens the breaker after failures in a row, and closes or reopens it after a
+trial call. This module adds what it lacks in each state:
 
-- Closed: calls pass, until the failure rate in a sliding window is too high. pybreaker counts only failures in a row.
-- Open: calls fail at once, for a period on the monotonic clock. pybreaker reads the wall clock, which can jump.
-- Half-open: one trial call passes, and its outcome closes or reopens the breaker. pybreaker would let all concurrent
-  tasks be trials, because `calling()` releases its lock before the block runs.
+- Closed: a sliding window also opens the breaker, if too many calls fail between successful ones.
+- Open: the period is measured on the monotonic clock. pybreaker reads the wall clock, which can jump.
+- Half-open: only one trial call passes. pybreaker would let all concurrent tasks be trials.
 
 See docs/patterns/circuit-breaker.md.
 """
 
 import asyncio
 import math
-import sys
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import timedelta
 from typing import Any, TypeVar
 
 import httpx
@@ -26,7 +24,12 @@ from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
 
 from dockyard.clock import Clock, SystemClock
 from dockyard.errors import DockyardError, OverloadedError, UnavailableError
-from dockyard.resilience.failure_classification import PASSED_ON, as_failure, requested_wait_seconds
+from dockyard.resilience.failure_classification import (
+    INVALID_REQUEST_ERRORS,
+    PASSED_ON,
+    as_failure,
+    requested_wait_seconds,
+)
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 
@@ -38,8 +41,11 @@ log = get_logger(__name__)
 class CircuitBreaker:
     """A circuit breaker that fails calls to one dependency fast after too many of them have failed.
 
-    Transient errors (see `as_failure`) count as failures. Rejections, including "too many requests", count as
-    successes. If a failure has asked for a wait, as with `Retry-After`, the open breaker's error asks for the rest.
+    Create one for each dependency, and share it: `await breaker.call(lambda: fetch(url))`. It needs no `Service`.
+
+    Every exception counts as a failure, except a rejection: `RejectedError` and the like, an `httpx.HTTPStatusError`
+    such as 404 or 429, and the classes in `BreakerConfig.exclude`. Put the timeout inside the call, because a call that
+    is cancelled in its first second is not counted. The open breaker's error passes on a failure's `Retry-After`.
 
     Args:
         peer: The dependency's name in errors and metrics.
@@ -55,22 +61,29 @@ class CircuitBreaker:
         self._listener = _BreakerStateListener(peer, self._clock, self._window)
         self._trial_running = False
         self._asked_to_wait_until = -math.inf
-        self._circuit = pybreaker.CircuitBreaker(
-            fail_max=sys.maxsize,  # The window opens the breaker,
-            reset_timeout=timedelta(days=365).total_seconds(),  # and `state` ends the open period.
-            exclude=[_is_rejection],
-            listeners=[self._listener],
-            name=peer,
-            throw_new_error_on_trip=False,
-        )
+        # The keys of the calls that have failed since the last success.
+        self._failing_keys: set[Hashable] = set()
+        self._circuit = pybreaker.CircuitBreaker(fail_max=self._config.calls_min, listeners=[self._listener], name=peer)
 
     def _record(self, key: Hashable, healthy: bool) -> None:
-        """Count a call's outcome, and open the breaker if too many of the recent calls have failed."""
-        if self._circuit.current_state != STATE_CLOSED:
-            return  # The call started before the breaker opened.
-        self._window.add(object() if key is None else key, self._clock.monotonic(), healthy=healthy)
-        if not healthy and self._window.exceeds_failure_rate:
-            self._circuit.open()
+        """Count a call's outcome in the closed state. pybreaker or the window may then open the breaker."""
+        if healthy or key not in self._failing_keys:
+            self._tell_pybreaker(key, healthy)
+        if self._circuit.current_state == STATE_CLOSED:
+            self._window.add(key, self._clock.monotonic(), healthy=healthy)
+            if not healthy and self._window.exceeds_failure_rate:
+                self._circuit.open()
+
+    def _tell_pybreaker(self, key: Hashable, healthy: bool) -> None:
+        """Report a call that has ended. pybreaker does not wrap the call itself, because it cannot leave one out."""
+        with suppress(_FailedCallError, pybreaker.CircuitBreakerError), self._circuit.calling():
+            if not healthy:
+                raise _FailedCallError
+        if healthy:
+            self._failing_keys.clear()
+            self._asked_to_wait_until = -math.inf
+        elif self._circuit.current_state == STATE_CLOSED:
+            self._failing_keys.add(key)
 
     @property
     def state(self) -> str:
@@ -84,48 +97,38 @@ class CircuitBreaker:
 
         Args:
             work: Makes one call to the dependency.
-            key: Calls with the same key count once in the window, so that one user's failing input cannot open the
-                breaker for all users. By default every call counts.
+            key: Calls with the same key count once, so that one user's failing input cannot open the breaker for all
+                users. By default every call counts.
 
         Raises:
-            UnavailableError: If the breaker is open. `work` did not run.
+            UnavailableError: With the code `breaker-open`, if the breaker is open. `work` did not run.
         """
-        if self._trial_running:
-            raise self._open_error()
+        self.check()
         is_trial = self._trial_running = self.state == STATE_HALF_OPEN
         started_at = self._clock.monotonic()
         healthy: bool | None = None
         try:
-            with suppress(_SlowCallError), self._circuit.calling():
-                result = await work()
-                healthy = self._clock.monotonic() - started_at <= self._config.slow_seconds
-                if not healthy:
-                    raise _SlowCallError
+            result = await work()
+            healthy = self._clock.monotonic() - started_at <= self._config.slow_seconds
             return result
-        except pybreaker.CircuitBreakerError:
-            raise self._open_error() from None
-        except BaseException as error:
-            healthy = _is_healthy(error, self._clock.monotonic() - started_at)
-            if healthy is False and (seconds := requested_wait_seconds(error)):
-                self._asked_to_wait_until = self._clock.monotonic() + seconds
+        except (Exception, asyncio.CancelledError) as error:
+            seconds = self._clock.monotonic() - started_at
+            healthy = isinstance(error, self._config.exclude) or _is_healthy(error, seconds)
+            if healthy is False and (wait_seconds := requested_wait_seconds(error)):
+                self._asked_to_wait_until = self._clock.monotonic() + wait_seconds
             raise
         finally:
-            if healthy and self._circuit.current_state == STATE_CLOSED:
-                self._asked_to_wait_until = -math.inf
             if is_trial:
-                self._end_trial(healthy)
-            elif healthy is not None:
-                self._record(key, healthy)
+                self._trial_running = False
+                if healthy is not None:
+                    self._tell_pybreaker(key, healthy)
+            elif healthy is not None and self._circuit.current_state == STATE_CLOSED:
+                self._record(object() if key is None else key, healthy)
 
     def check(self) -> None:
         """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
         if self.state == STATE_OPEN or self._trial_running:
             raise self._open_error()
-
-    def _end_trial(self, healthy: bool | None) -> None:
-        self._trial_running = False
-        if healthy is None:
-            self._circuit.half_open()  # pybreaker counted a failure. Let the next call be the trial.
 
     def _open_seconds_left(self) -> float:
         return self._listener.opened_at + self._config.open_seconds - self._clock.monotonic()
@@ -147,11 +150,12 @@ class BreakerConfig:
 
     Attributes:
         failure_rate: Share of failed calls in the window at which the breaker opens.
-        calls_min: The breaker stays closed while the window has fewer calls.
+        calls_min: This many failures in a row open the breaker, however far apart. The window needs as many calls.
         calls_max: The window keeps at most this many of the latest calls.
         window_seconds: Older calls leave the window.
         slow_seconds: A call that succeeds after more than this counts as failed. By default, only a timeout does.
         open_seconds: How long the breaker rejects calls before it admits a trial.
+        exclude: The exceptions with which a healthy dependency rejects a call, such as an SDK's `CardDeclined`.
     """
 
     failure_rate: float = 0.5
@@ -160,6 +164,7 @@ class BreakerConfig:
     window_seconds: float = 10.0
     slow_seconds: float = math.inf
     open_seconds: float = 1.0
+    exclude: tuple[type[Exception], ...] = ()
 
 
 class _CallOutcomeWindow:
@@ -210,8 +215,8 @@ class _BreakerStateListener(pybreaker.CircuitBreakerListener):
             self._window.clear()
 
 
-class _SlowCallError(Exception):
-    """A marker error for a call that succeeded too slowly, because pybreaker counts only exceptions as failures."""
+class _FailedCallError(Exception):
+    """A marker error for a failed or slow call, because pybreaker counts only exceptions as failures."""
 
 
 # A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
@@ -234,4 +239,4 @@ def _is_healthy(error: BaseException, seconds: float) -> bool | None:
     failure = as_failure(error)
     if isinstance(error, asyncio.CancelledError) or (failure is not None and failure.code in DEADLINE_CODES):
         return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False
-    return None if failure is None else False
+    return None if isinstance(error, INVALID_REQUEST_ERRORS) else False

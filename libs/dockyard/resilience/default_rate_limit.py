@@ -45,9 +45,9 @@ class DefaultRateLimit:
             decision.raise_if_denied()
 
 
-async def release_default_quota(client: str) -> None:
-    """Give back the current request's default quota, if another rate limit counts it for the same caller."""
+async def release_default_quota() -> None:
+    """Give back the current request's default quota, because another limit replaces it or refuses the request."""
     request = current_request()
-    if request.release_default_quota is not None and request.caller is not None and request.caller.id == client:
+    if request.release_default_quota is not None:
         await request.release_default_quota()
         set_request_metadata(replace(request, release_default_quota=None))

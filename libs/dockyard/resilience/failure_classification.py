@@ -21,6 +21,7 @@ EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 # The statuses that report an outage. A proxy may send them after it has forwarded the request, so they are in doubt.
 OUTAGE_STATUSES = frozenset({408, 425, 503})
 PEER_UNAVAILABLE = "peer-unavailable"
+INVALID_REQUEST_ERRORS = (httpx.UnsupportedProtocol, httpx.LocalProtocolError)
 FILE_ERRORS = (FileNotFoundError, FileExistsError, IsADirectoryError, NotADirectoryError, PermissionError)
 # A longer request to wait is shortened to this.
 RETRY_AFTER_SECONDS_MAX = 3600.0
@@ -43,9 +44,7 @@ def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError |
             return error
         case httpx.HTTPStatusError():
             return response_failure(error.response)
-        case httpx.UnsupportedProtocol() | httpx.LocalProtocolError():
-            return None  # The caller built an invalid request.
-        case httpx.TransportError():
+        case httpx.TransportError() if not isinstance(error, INVALID_REQUEST_ERRORS):
             return InDoubtError(f"the HTTP request failed: {type(error).__name__}")
         case _:
             return None

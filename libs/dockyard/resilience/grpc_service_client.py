@@ -26,15 +26,22 @@ class GrpcServiceClient:
         grpc_channel: The channel to the service.
         policy: Defaults to a `CallPolicy` with the default settings.
         metadata: Sent with every call, to identify this service.
+        address: The channel's address, for spans.
     """
 
     def __init__(
-        self, name: str, grpc_channel: Any, policy: CallPolicy | None = None, metadata: Sequence[tuple[str, str]] = ()
+        self,
+        name: str,
+        grpc_channel: Any,
+        policy: CallPolicy | None = None,
+        metadata: Sequence[tuple[str, str]] = (),
+        address: str = "",
     ) -> None:
         self.metadata = metadata
         self.name = name
         self.policy = policy or CallPolicy(name)
         self._channel = grpc_channel
+        self.address = address
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
@@ -62,7 +69,7 @@ class GrpcServiceClient:
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
         with self.translate_access_errors():
-            return await call_unary(method, request, timeout_seconds, self.metadata)
+            return await call_unary(method, request, timeout_seconds, self.metadata, self.address)
 
     @contextmanager
     def translate_access_errors(self) -> Iterator[None]:

@@ -19,7 +19,7 @@ from dockyard.participant.action import NAME_PATTERN, Action
 from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.payloads import Codec
 from dockyard.personal_data import ERASE_ACTION_NAME, refuse_personal_data, stored_keys
-from dockyard.saga.compiler import ANY_COORDINATOR, CompiledSaga, Declaration, Variant, check_waits, compile_variant
+from dockyard.saga.compiler import ANY_COORDINATOR, CompiledSaga, Declaration, check_waits, compile_variant
 from dockyard.saga.definition import (
     CONCURRENCY_MAX,
     DURATION_SECONDS_MAX,
@@ -35,6 +35,7 @@ from dockyard.saga.definition import (
     RemoteActivity,
     Step,
     StepKind,
+    Variant,
     WaitActivity,
     is_valid_timeout,
 )

@@ -1,12 +1,6 @@
 """Compilation of a saga's declaration into the plan that the driver runs, as a saga, TCC or two-phase commit.
 
-TCC (try-confirm-cancel) and two-phase commit are sagas too. Each action before the pivot becomes two steps:
-
-    Protocol          Mode     Before the pivot  Its compensation  After the pivot
-    TCC               RESERVE  try               cancel            confirm
-    Two-phase commit  PREPARE  prepare           roll back         commit
-
-Every plan has exactly one pivot, which is the decision. See docs/patterns/tcc.md.
+Every plan has exactly one pivot, which is the decision. `dockyard.saga.tcc` adds the phases around it.
 """
 
 from __future__ import annotations
@@ -27,7 +21,6 @@ from dockyard.payloads import Codec
 from dockyard.saga.definition import (
     HOLDING_QUEUE_WAIT_SECONDS,
     NOTHING_TO_UNDO,
-    PHASE_PREFIXES,
     QUEUE_WAIT_SECONDS,
     Decision,
     InvalidSagaDefinitionError,
@@ -37,62 +30,32 @@ from dockyard.saga.definition import (
     SagaPlan,
     Step,
     StepKind,
+    Variant,
     WaitActivity,
 )
 from dockyard.saga.log_entries import AnyLogEntry, StepDone
 from dockyard.saga.run import SagaRun
 from dockyard.saga.selection import apply_selections
+from dockyard.saga.tcc import try_then_confirm
 from dockyard.transaction import Transaction
 
 
 def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]:
-    """Yield a plan's steps: try each action, decide, and confirm each. A plain saga holds and confirms nothing."""
+    """Yield a plan's steps: those before the pivot, the decision, and those after it."""
     before, pivots, after = ([step for step in declaration.steps.values() if step.kind is kind] for kind in StepKind)
-    held = [step for step in before if step.resource and variant.mode is not ExecutionMode.IMMEDIATE]
-    if variant.mode is not ExecutionMode.IMMEDIATE and not held:
+    if variant.mode is not ExecutionMode.IMMEDIATE and not any(step.resource for step in before):
         raise InvalidSagaDefinitionError(
             f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
         )
     # The first step does nothing. Its compensation, `on_failure`, therefore runs last.
     name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
     yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)
-    # The other steps of a `parallel` block follow its holds, which may otherwise split the block.
-    groups = {step.group: _first_phase(step, variant).group for step in held if step.group}
-    before = [step if step in held else replace(step, group=groups.get(step.group, step.group)) for step in before]
-    yield from (_first_phase(step, variant) if step in held else step for step in before)
-    yield from _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
-    yield from (_second_phase(step, variant.mode, declaration.completion_retry) for step in held)
+    decision = _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
+    if variant.mode is ExecutionMode.IMMEDIATE:
+        yield from [*before, *decision]
+    else:
+        yield from try_then_confirm(before, decision, variant, declaration.completion_retry)
     yield from after
-
-
-def _first_phase(step: Step, variant: Variant) -> Step:
-    """Turn an action into a try (or prepare), whose compensation is the cancel (or rollback)."""
-    assert isinstance(step.do, RemoteActivity)
-    mode = variant.mode
-    tcc_group = "try" if variant.parallel_tries else step.group
-    # A hold is cancelled and a prepared transaction is rolled back, so neither needs the action's compensation.
-    hold_timeout_ms = variant.hold_timeout // timedelta(milliseconds=1)
-    activity = replace(step.do, mode=mode, needs_compensation=False)
-    return replace(
-        step,
-        name=step.name_in(mode),
-        do=replace(activity, hold_timeout_ms=hold_timeout_ms),
-        undo=replace(activity, operation=Operation.UNDO, build_request=None),
-        # Prepares in parallel could deadlock across databases, where PostgreSQL cannot detect it.
-        group=tcc_group if mode is ExecutionMode.RESERVE else "",
-        parallel_max=step.parallel_max if mode is ExecutionMode.RESERVE else 1,
-        do_verb=PHASE_VERBS[mode][0],
-        undo_verb=PHASE_VERBS[mode][1],
-    )
-
-
-def _second_phase(step: Step, mode: ExecutionMode, retry: RetryPolicy) -> Step:
-    """Return an action's confirm (or commit). It follows the decision, so it is retried and never compensated."""
-    assert isinstance(step.undo, RemoteActivity)
-    prefix = PHASE_PREFIXES[mode][1]
-    confirm = replace(step.undo, operation=Operation.CONFIRM, mode=mode)
-    second = Step(f"{prefix}-{step.resource}", confirm, kind=StepKind.RETRIABLE, retry=retry, group=prefix)
-    return replace(second, first_phase=step.name_in(mode), parallel_max=step.parallel_max)
 
 
 def _pivot_steps(pivot: Step | None, declaration: Declaration, variant: Variant, *, is_first: bool) -> list[Step]:
@@ -209,8 +172,6 @@ DECISION_STEPS = {
     ExecutionMode.RESERVE: "decide-confirm",
     ExecutionMode.PREPARE: "decide-commit",
 }
-# The span name prefixes of an action's first phase and of its reversal.
-PHASE_VERBS = {ExecutionMode.RESERVE: ("try", "cancel"), ExecutionMode.PREPARE: ("", "roll back")}
 
 
 @dataclass(slots=True)
@@ -265,19 +226,6 @@ class Declaration:
                 f"{function} of {name} would never run: the step is not before the pivot, or has `compensate=False`"
             )
         return step
-
-
-@dataclass(frozen=True, slots=True)
-class Variant:
-    """The name and the coordination protocol under which a declaration runs."""
-
-    name: str
-    version: int
-    mode: ExecutionMode
-    concurrency_max: int
-    outage_wait_seconds: float = 0.0
-    parallel_tries: bool = False
-    hold_timeout: timedelta = timedelta(0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,10 +19,12 @@ from dockyard.db.backlog_monitor import POLL_INTERVAL_SECONDS, BacklogMonitor
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.purge import PurgeTask
 from dockyard.errors import ROLLOUT_WAIT_SECONDS, InDoubtError, InvalidRequestError, NotFoundError, UnavailableError
+from dockyard.grpc.client import describe_address
 from dockyard.handlers.signatures import name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.jobs.suspects import Suspects
 from dockyard.participant.action import Action
+from dockyard.participant.grpc_commands import RPC_ATTRIBUTES
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
 from dockyard.personal_data import marked_keys
@@ -55,7 +57,7 @@ from dockyard.saga.undo import StepFinder
 from dockyard.saga.versions import DeclaredSagas
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import current_traceparent, link_to_wait
+from dockyard.telemetry.tracing import current_traceparent, ensure_trace, has_trace, link_to_wait
 from dockyard.transaction import Transaction
 from dockyard.validation import TRANSACTION_ID
 
@@ -207,6 +209,7 @@ class CoordinatorRuntime:
                 context.clock,
                 settings.breakpoint_seconds,
                 self._action_timeout,
+                {client.name: RPC_ATTRIBUTES | describe_address(client.address) for client in clients},
             ),
             self.log,
             context.membership,
@@ -283,7 +286,8 @@ class CoordinatorRuntime:
 
     async def run(self, new: NewSaga, key: str | None, fingerprint: object, seconds: float) -> SagaStatus:
         """Store a new saga unless its key has started one, and wait for it. See `Coordinator.run`."""
-        instance = self._new_instance(new, current_traceparent())
+        with ensure_trace(f"start {new.saga.plan.name}"):
+            instance = self._new_instance(new, current_traceparent())
         content = new.input if fingerprint is None else fingerprint
         started_id = await self._starter.start(new.saga, instance, key, content)
         if started_id == new.saga_id:
@@ -305,7 +309,7 @@ class CoordinatorRuntime:
             new.stored_input,
             traceparent,
             self.context.clock.now(),
-            get_current(),
+            get_current() if has_trace() else None,
             sensitive=(*declaration.sensitive, *marked_keys(plan.input_codec.type)),
             steps_hash=self.declared.hashes[plan.name, plan.version],
             business_key=new.business_key,

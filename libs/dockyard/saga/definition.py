@@ -232,8 +232,6 @@ class Step:
         group: Adjacent steps with the same non-empty group run in parallel.
         result_codec: Converts the action's result to and from its form in the saga log.
         resource: Set if TCC and two-phase commit split the step in two. It is the noun in the names of both phases.
-        do_verb: The prefix of the action's span name.
-        undo_verb: The prefix of the compensation's span name, as in `compensate reserve-room`.
         selector: Decides if the step runs, or for which items. See `dockyard.saga.selection`.
         undoes: For an `undo` step whose keys are not listed yet, what to search for. See `dockyard.saga.undo`.
         first_phase: For a confirm or a commit, the name of the step whose selector also applies to this one.
@@ -258,8 +256,6 @@ class Step:
     group: str = ""
     result_codec: Codec[Any] = NO_PAYLOAD
     resource: str = ""
-    do_verb: str = ""
-    undo_verb: str = "compensate"
     selector: Condition | Items | None = None
     undoes: OtherSteps | None = None
     first_phase: str = ""
@@ -426,3 +422,16 @@ def _find_step_problems(step: Step) -> list[str]:
     if not all(is_valid_timeout(activity.timeout_seconds) for activity in (step.do, step.compensation) if activity):
         problems.append(f"step {step.name}: timeout_seconds must be above 0 and at most {DURATION_SECONDS_MAX:g}")
     return problems
+
+
+@dataclass(frozen=True, slots=True)
+class Variant:
+    """The name and the coordination protocol under which a declaration runs."""
+
+    name: str
+    version: int
+    mode: ExecutionMode
+    concurrency_max: int
+    outage_wait_seconds: float = 0.0
+    parallel_tries: bool = False
+    hold_timeout: timedelta = timedelta(0)

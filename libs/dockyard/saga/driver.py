@@ -205,10 +205,10 @@ class SagaDriver:
         guard = self._guard(step.name)
         if not await self._wait_until_due(instruction):
             return
-        is_remote = not self._is_local(step, operation)
+        peer = self._context.invoker.peer_attributes.get(step.activity_for(operation).participant, {})
         async with guard:
             self._context.writer.check_lease(self._token)
-            with self._trace.attempt_span(step, operation, instruction.attempt, is_remote=is_remote):
+            with self._trace.attempt_span(step, operation, instruction.attempt, peer):
                 entry = await self._context.invoker.attempt(
                     self._instance, self._plan, state, instruction, self._records
                 )
@@ -314,7 +314,7 @@ class SagaDriver:
                 suppress(DockyardError, LogConflictError),
                 write_failpoints(records, f"call:{step.name}.{operation}"),
             ):
-                with self._trace.attempt_span(step, operation, 1, is_remote=False):
+                with self._trace.attempt_span(step, operation, 1, peer={}):
                     await context.committer.commit(step.activity_for(operation), attempt, request)
                 for entry in entries:
                     self._append(entry)

@@ -7,6 +7,8 @@ import asyncio
 from contextvars import Context
 from typing import Any, Protocol
 
+from opentelemetry.trace import SpanKind
+
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import (
     DockyardError,
@@ -106,7 +108,8 @@ class _OwnActions:
 
     async def execute(self, command: participant_pb2.Command, deadline: Deadline) -> bytes:
         command.time_left_ms = max(round(deadline.remaining_seconds(self._clock.monotonic()) * 1000), 1)
-        task = asyncio.get_running_loop().create_task(execute_command(command, self._execute), context=Context())
+        work = execute_command(command, self._execute, SpanKind.INTERNAL)
+        task = asyncio.get_running_loop().create_task(work, context=Context())
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         if isinstance(outcome := parse_result(await asyncio.shield(task)), DockyardError):

@@ -176,6 +176,7 @@ class StepInvoker:
         clock: The source of time.
         breakpoint_seconds: Added to the timeout of every step.
         action_timeout: Returns the timeout in seconds of an action's handler, or None if it is not known.
+        peer_attributes: The span attributes of a call, for each participant in another process.
     """
 
     def __init__(
@@ -184,7 +185,9 @@ class StepInvoker:
         clock: Clock,
         breakpoint_seconds: float = 0.0,
         action_timeout: Callable[[Action[Any, Any]], float | None] = lambda action: action.timeout_seconds,
+        peer_attributes: Mapping[str, Mapping[str, str | int]] | None = None,
     ) -> None:
+        self.peer_attributes = peer_attributes or {}
         self._action_timeout = action_timeout
         self._participants = participants
         self._clock = clock

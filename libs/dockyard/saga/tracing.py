@@ -10,7 +10,7 @@ span `saga <name> (after a wait)`. No process runs a waiting saga, so the turn t
 the span `wait for <step>`, with its start time from the log. See docs/observability.md.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 
@@ -19,6 +19,7 @@ from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 
 from dockyard.execution_mode import UNDO_WORDS, ExecutionMode
 from dockyard.idempotency.barrier import Operation
+from dockyard.participant.action_command import name_span
 from dockyard.saga import log_entries
 from dockyard.saga.definition import RemoteActivity, SagaPlan, Step
 from dockyard.saga.log import PARKED, WAITING, LogRecord, SagaInstance
@@ -110,24 +111,28 @@ class SagaSpanRecorder:
             key = wait_span_key(saga_id, step.name)
         attributes = {names.SAGA_ID: saga_id, names.SAGA_STEP: step.name}
         with span_id_from(key):
-            return start_child_span(f"wait for {step.declared_name}", attributes=attributes, start_time=started_at)
+            return start_child_span(
+                f"wait for {_name_step_span(step, Operation.DO)}", attributes=attributes, start_time=started_at
+            )
 
     @contextmanager
-    def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
+    def attempt_span(
+        self, step: Step, operation: Operation, attempt: int, peer: Mapping[str, str | int]
+    ) -> Iterator[None]:
         """Make a saga step's tracing span current for one attempt.
 
-        The first attempt starts the span, and each later attempt adds a retry event to it.
+        The first attempt starts the span, and each later attempt adds a retry event to it. `peer` has the attributes of
+        a call to another service, and is empty for any other step.
         """
         if step.name in self._step_spans:
             if attempt > 1:
                 self._step_spans[step.name].add_event(names.RETRY, {names.ATTEMPT: attempt})
         else:
-            verb = step.do_verb if operation is Operation.DO else step.undo_verb
             self._step_spans[step.name] = start_child_span(
-                f"{verb} {step.declared_name}".lstrip(),
+                _name_step_span(step, operation),
                 trace.set_span_in_context(self._saga_span),
-                kind=SpanKind.CLIENT if is_remote else SpanKind.INTERNAL,
-                attributes={names.SAGA_ID: self._instance.saga_id, names.SAGA_STEP: step.name},
+                kind=SpanKind.CLIENT if peer else SpanKind.INTERNAL,
+                attributes={names.SAGA_ID: self._instance.saga_id, names.SAGA_STEP: step.name, **peer},
             )
             if operation is Operation.UNDO:
                 self._step_spans[step.name].set_attribute(names.COMPENSATION, True)
@@ -172,6 +177,12 @@ class SagaSpanRecorder:
     def _end_step_spans(self) -> None:
         while self._step_spans:
             self._step_spans.popitem()[1].end()
+
+
+def _name_step_span(step: Step, operation: Operation) -> str:
+    if isinstance(activity := step.activity_for(operation), RemoteActivity):
+        return name_span(activity.key, activity.mode, activity.operation)
+    return name_span(step.declared_name, ExecutionMode.IMMEDIATE, operation)
 
 
 def _find_waits(records: Sequence[LogRecord]) -> dict[str, datetime]:

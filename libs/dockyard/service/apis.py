@@ -76,7 +76,7 @@ class ServiceApis:
             limiter = await context.lifecycle.exit_stack.enter_async_context(
                 open_limiter(settings.redis_url, settings.redis_namespace, context.name, context.clock)
             )
-        self.app.state.rate_limiter = self.admin_app.state.rate_limiter = limiter
+        self.app.state.dockyard_rate_limiter = self.admin_app.state.dockyard_rate_limiter = limiter
         count_request = partial(count_by_default, context.get(_create_default_rate_limit))
         self.app.state.count_request = self.admin_app.state.count_request = count_request
         self.app.state.admission_controller = None

@@ -86,7 +86,7 @@ def _to_setting(value: object) -> object:
 
 
 @contextmanager
-def fill_in_telemetry(name: str, settings: ServiceSettings) -> Iterator[None]:
+def fill_in_telemetry(name: str, version: str, settings: ServiceSettings) -> Iterator[None]:
     """Write the framework's logs and export its traces, unless the application has set up its own."""
     with ExitStack() as stack:
         if not (logger := logging.getLogger("dockyard")).hasHandlers():
@@ -94,7 +94,7 @@ def fill_in_telemetry(name: str, settings: ServiceSettings) -> Iterator[None]:
             logger.setLevel(settings.log_level)
             stack.callback(logger.removeHandler, handler)
         if is_exporter_configured() and isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider):
-            trace.set_tracer_provider(provider := create_tracer_provider(name))
+            trace.set_tracer_provider(provider := create_tracer_provider(name, version))
             stack.callback(provider.force_flush)
         yield
 

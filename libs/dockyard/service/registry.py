@@ -110,7 +110,9 @@ class ServiceRegistry(Generic[S]):
     ) -> None:
         self.name = name
         self.is_embedded = is_embedded
-        self.process = ServiceDefinition(name, settings_class, migrations, self.build, metadata, is_embedded)
+        self.process = ServiceDefinition(
+            name, settings_class, migrations, self.build, metadata, is_embedded, apis.app.version
+        )
         self.apis = apis
         self.messaging = ServiceMessaging(name)
         self.actions: dict[str, RegisteredAction[Any, Any]] = {}

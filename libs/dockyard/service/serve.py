@@ -113,6 +113,7 @@ class ServiceDefinition(Generic[S]):
             components and closes the resources.
         metadata: The metadata of the service's SQLAlchemy models, from which migrations are generated.
         is_embedded: True if only the application's own server runs the service.
+        version: The version in the service's traces.
     """
 
     name: str
@@ -121,6 +122,7 @@ class ServiceDefinition(Generic[S]):
     build: ServiceFactory[S]
     metadata: MetaData | None = None
     is_embedded: bool = False
+    version: str = ""
 
 
 def exit_if_run_directly(name: str) -> None:
@@ -170,7 +172,7 @@ async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
 def _start(service: ServiceDefinition[S]) -> int:
     settings = load_settings(service.settings)
     configure_logging(service.name, settings.log_level)
-    tracer_provider = create_tracer_provider(service.name)
+    tracer_provider = create_tracer_provider(service.name, service.version)
     failpoints.arm(settings.failpoint)
     trace.set_tracer_provider(tracer_provider)
     handover_seconds = HANDOVER_DELAY_SECONDS if settings.reuse_port else 0

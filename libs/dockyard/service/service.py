@@ -52,7 +52,13 @@ from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.process.background_tasks import BackgroundTask
 from dockyard.process.failpoints import declare_failpoints
 from dockyard.resilience.admission import AdmissionController, ReplayCheck
-from dockyard.resilience.admission_http import RateLimit, get_admission_controller, install_early_rejection, use_quota
+from dockyard.resilience.admission_http import (
+    RateLimit,
+    get_admission_controller,
+    get_rate_limiter,
+    install_early_rejection,
+    use_quota,
+)
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_options import check_http_options
 from dockyard.saga.builder import Saga
@@ -634,9 +640,7 @@ class Service(Generic[S]):
     def http_client(self, peer: str, **options: Any) -> "Resource[httpx.AsyncClient]":
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
 
-        Transport errors and the statuses 408, 425, 429 and 5xx are retried, no earlier than `Retry-After`, if the
-        method is idempotent or the request has an `Idempotency-Key`. The last response is returned whatever its status.
-        Without one, a request raises an `httpx.TransportError` that is also `UnavailableError` or `InDoubtError`.
+        `dockyard.resilience.ResilientTransport` says which requests are retried, and what they return or raise.
 
         Failing requests with the same value in the request extension `BREAKER_KEY` count once towards opening the
         breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have processed an earlier
@@ -681,7 +685,7 @@ class Service(Generic[S]):
         Raises:
             OverloadedError: With the code `rate-limited`, if the client has used its quota.
         """
-        return use_quota(self.app, policy, key, is_replay)
+        return use_quota(get_rate_limiter(self.app), policy, key, is_replay)
 
     @property
     def admission(self) -> AdmissionController:
@@ -769,7 +773,7 @@ class Service(Generic[S]):
         if not self.registry.is_embedded:
             raise StartupError(f"to run {self.name} in your own application, pass `embedded=True` to `Service`")
         values = embedding.load_embedded_settings(self.settings_class, settings)
-        with embedding.fill_in_telemetry(self.name, values), embedding.attach(app, self.app, values):
+        with embedding.fill_in_telemetry(self.name, app.version, values), embedding.attach(app, self.app, values):
             if migrate:
                 await migrate_service(self.registry.process, values)
             async with self.registry.build(values) as components, embedding.run_embedded(values, components):

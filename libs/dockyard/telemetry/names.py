@@ -3,6 +3,9 @@
 # Span attributes from OpenTelemetry's semantic conventions.
 SERVICE_NAME = "service.name"
 ERROR_TYPE = "error.type"
+SERVER_ADDRESS = "server.address"
+SERVER_PORT = "server.port"
+HTTP_METHOD = "http.request.method"
 HTTP_STATUS = "http.response.status_code"
 RPC_SYSTEM = "rpc.system.name"
 RPC_METHOD = "rpc.method"

@@ -8,7 +8,13 @@ import os
 import platform
 
 from opentelemetry.sdk import environment_variables as otel
-from opentelemetry.sdk.resources import SERVICE_INSTANCE_ID, SERVICE_NAME, OTELResourceDetector, Resource
+from opentelemetry.sdk.resources import (
+    SERVICE_INSTANCE_ID,
+    SERVICE_NAME,
+    SERVICE_VERSION,
+    OTELResourceDetector,
+    Resource,
+)
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter, SpanExporter
 from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
@@ -35,7 +41,7 @@ class DerivedSpanIdGenerator(RandomIdGenerator):
         return derived_span_id() or super().generate_span_id()
 
 
-def create_tracer_provider(service: str) -> TracerProvider:
+def create_tracer_provider(service: str, version: str) -> TracerProvider:
     """Create an OpenTelemetry tracer provider from the `OTEL_*` environment variables.
 
     Without an OTLP endpoint or `OTEL_TRACES_EXPORTER`, new traces are not sampled and nothing is exported. Requests
@@ -43,20 +49,22 @@ def create_tracer_provider(service: str) -> TracerProvider:
 
     Args:
         service: The `service.name`, unless `OTEL_SERVICE_NAME` or `OTEL_RESOURCE_ATTRIBUTES` sets another.
+        version: The `service.version`, unless `OTEL_RESOURCE_ATTRIBUTES` sets another.
 
     Raises:
         TracingConfigError: If a variable has a malformed or unsupported value.
     """
     try:
-        return _build_provider(service)
+        return _build_provider(service, version)
     except ValueError as error:
         variables = ", ".join(sorted(name for name in os.environ if name.startswith("OTEL_")))
         raise TracingConfigError(f"tracing cannot be configured: {error}; check {variables}") from error
 
 
-def _build_provider(service: str) -> TracerProvider:
+def _build_provider(service: str, version: str) -> TracerProvider:
     # In a container every process has pid 1, and the host name identifies the replica.
-    defaults = Resource.create({SERVICE_NAME: service, SERVICE_INSTANCE_ID: f"{platform.node()}-{os.getpid()}"})
+    instance = f"{platform.node()}-{os.getpid()}"
+    defaults = Resource.create({SERVICE_NAME: service, SERVICE_VERSION: version, SERVICE_INSTANCE_ID: instance})
     resource = defaults.merge(OTELResourceDetector().detect())
     exporter = _build_exporter()
     if exporter is None:

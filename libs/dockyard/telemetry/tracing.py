@@ -5,12 +5,12 @@ Application code can use `opentelemetry.trace` directly. This module adds what n
 - saving a trace context in a database row or a command, and restoring it in another process;
 - linking a request to the wait that it ends, in another trace;
 - running a batch of commands that belong to different traces;
-- keeping background work out of the trace store;
+- keeping polling out of the trace store, and starting a trace for application code that no request has caused;
 - recording Dockyard's errors, so that only final failures mark a span as failed.
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from datetime import datetime
 from hashlib import blake2b
@@ -41,9 +41,32 @@ _TRACE_CONTEXT = TraceContextTextMapPropagator()
 _W3C = CompositePropagator([_TRACE_CONTEXT, W3CBaggagePropagator()])
 _span_id_key: ContextVar[str] = ContextVar("span id key", default="")
 
-_UNTRACED_SPAN = NonRecordingSpan(SpanContext(trace_id=1, span_id=1, is_remote=False))
-UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
+_BACKGROUND_TRACE_ID, _EXCLUDED_TRACE_ID = 1, 2
+UNTRACED = trace.set_span_in_context(NonRecordingSpan(SpanContext(_BACKGROUND_TRACE_ID, 1, is_remote=False)), Context())
 """The trace context of background work. Its span is not sampled, so instrumented calls under it start no traces."""
+
+
+def current_traceparent() -> str:
+    """Return the W3C `traceparent` of the current span, to store in a row."""
+    return format_traceparent(trace.get_current_span())
+
+
+def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:
+    """Rebuild an OpenTelemetry context from saved W3C fields; it is unsampled if `traceparent` is invalid."""
+    fields = {"traceparent": traceparent, "tracestate": tracestate, "baggage": baggage}
+    return _W3C.extract({name: value for name, value in fields.items() if value}, UNTRACED)
+
+
+def save_context() -> dict[str, str]:
+    """Return the current W3C trace fields (`traceparent`, `tracestate`, `baggage`) to send to another service.
+
+    Fields that are not set are omitted, and so is an oversized `tracestate`.
+    """
+    fields: dict[str, str] = {}
+    _W3C.inject(fields)
+    if len(fields.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
+        del fields["tracestate"]
+    return fields
 
 
 def new_unsampled_context() -> Context:
@@ -114,37 +137,14 @@ def format_traceparent(span: Span) -> str:
     return fields.get("traceparent", "")
 
 
-UNTRACED_TRACEPARENT = format_traceparent(_UNTRACED_SPAN)
+UNTRACED_TRACEPARENT = format_traceparent(NonRecordingSpan(SpanContext(_EXCLUDED_TRACE_ID, 1, is_remote=False)))
 """A value for the `traceparent` header that excludes a request from tracing, as a load generator needs."""
-
-
-def current_traceparent() -> str:
-    """Return the W3C `traceparent` of the current span, to store in a row."""
-    return format_traceparent(trace.get_current_span())
-
-
-def save_context() -> dict[str, str]:
-    """Return the current W3C trace fields (`traceparent`, `tracestate`, `baggage`) to send to another service.
-
-    Fields that are not set are omitted, and so is an oversized `tracestate`.
-    """
-    fields: dict[str, str] = {}
-    _W3C.inject(fields)
-    if len(fields.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
-        del fields["tracestate"]
-    return fields
-
-
-def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:
-    """Rebuild an OpenTelemetry context from saved W3C fields; it is unsampled if `traceparent` is invalid."""
-    fields = {"traceparent": traceparent, "tracestate": tracestate, "baggage": baggage}
-    return _W3C.extract({name: value for name, value in fields.items() if value}, UNTRACED)
 
 
 def current_ids(context: Context | None = None) -> tuple[str, str]:
     """Return the trace id and the span id in hexadecimal. Both are empty outside a trace and in background work."""
     ids = trace.get_current_span(context).get_span_context()
-    if not ids.is_valid or ids.trace_id == _UNTRACED_SPAN.get_span_context().trace_id:
+    if not ids.is_valid or ids.trace_id in {_BACKGROUND_TRACE_ID, _EXCLUDED_TRACE_ID}:
         return "", ""
     return trace.format_trace_id(ids.trace_id), trace.format_span_id(ids.span_id)
 
@@ -179,10 +179,32 @@ def use_span(span: Span) -> AbstractContextManager[Span]:
     return trace.use_span(span, record_exception=False, set_status_on_exception=False)
 
 
-@contextmanager
-def child_span(name: str, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Attributes = None) -> Iterator[Span]:
+def child_span(
+    name: str, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Attributes = None
+) -> AbstractContextManager[Span]:
     """Run a `with` block in a new child of the current tracing span, and record any exception on that child."""
-    span = start_child_span(name, kind=kind, attributes=attributes)
+    return _run_in(start_child_span(name, kind=kind, attributes=attributes))
+
+
+def root_span(name: str, *, attributes: Attributes = None) -> AbstractContextManager[Span]:
+    """Run a `with` block in a new trace, with a link to the current span."""
+    cause = trace.get_current_span().get_span_context()
+    links = [trace.Link(cause)] if cause.trace_flags.sampled else []
+    return _run_in(tracer.start_span(name, Context(), attributes=attributes, links=links))
+
+
+def has_trace(context: Context | None = None) -> bool:
+    """Return whether work belongs to a trace, sampled or not. A background task has none."""
+    return trace.get_current_span(context).get_span_context().trace_id > _BACKGROUND_TRACE_ID
+
+
+def ensure_trace(name: str) -> AbstractContextManager[object]:
+    """Run a `with` block in the current trace, or under the root span `name` if there is none."""
+    return nullcontext() if has_trace() else root_span(name)
+
+
+@contextmanager
+def _run_in(span: Span) -> Iterator[Span]:
     try:
         with use_span(span):
             yield span

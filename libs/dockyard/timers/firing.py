@@ -15,15 +15,16 @@ from dockyard.handlers.watchdog import Invocation
 from dockyard.jobs.queue import FAILURES_MAX, JobKind, JobQueue
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.table import Job, JobReplacement, begin_jobs, replace_job
+from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import child_span, restore_context, use_context
+from dockyard.telemetry.tracing import child_span, restore_context, root_span, use_context
 from dockyard.timers.scheduler import KIND_PREFIX, Scheduler, TimerCommand
 from dockyard.transaction import Transaction
 
 RETRY = RetryPolicy(FAILURES_MAX, first_delay_seconds=1.0, delay_seconds_max=30.0)
 POSTPONEMENT_SECONDS = 1.0
 
-# Takes the key of a timer that is due, outside any transaction, and returns True to postpone it.
+# Takes the key of a choreography's deadline that is due, outside any transaction, and returns True to postpone it.
 WaitCheck = Callable[[str], Awaitable[bool]]
 
 log = get_logger(__name__)
@@ -59,6 +60,7 @@ def declare_firing(
 ) -> None:
     """Declare a kind of job that calls a handler in a transaction. A rejection finishes the job without an effect."""
     category, _, name = kind.partition(":")
+    is_deadline = must_wait is not None
 
     async def run_handler(unit: UnitOfWork, jobs: Sequence[Job]) -> list[None]:
         await begin_jobs(unit.connection, jobs)
@@ -81,7 +83,10 @@ def declare_firing(
     async def fire(job: Job) -> float | None:
         if must_wait and await must_wait(job.key):
             return POSTPONEMENT_SECONDS
-        with use_context(restore_context(job.traceparent)), child_span(f"{category} {name}"):
+        # A deadline belongs to its flow. Another timer may renew itself forever, so it only links to its cause.
+        open_span = child_span if is_deadline else root_span
+        attributes = {names.TRANSACTION_ID: job.key} if category == "timer" else None
+        with use_context(restore_context(job.traceparent)), open_span(f"{category} {name}", attributes=attributes):
             await executor.submit(job)
         return None
 

@@ -14,7 +14,7 @@ from dockyard_cli.local.service_config import service_name
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_stderr, print_wrapped
 
 # Ids have the form PREFIX_VALUE.
-ID_PATTERN = re.compile(r"[a-z]+_\w")
+ID_PATTERN = re.compile(r"[a-z]+_\w|[0-9a-f]{32}$")
 SERVER_LOGS = ("postgres", "redis", "traces", "console", "patroni", "etcd")
 
 
@@ -29,7 +29,7 @@ def logs(
         typer.Argument(
             help="Logs to show: a service, one replica such as trips-2, postgres, redis "
             "or supervisor. Defaults to all services and the supervisor. "
-            "Add a transaction id to show only the lines that mention it."
+            "Add a transaction or trace id to show only the lines that mention it."
         ),
     ] = None,
     lines: Annotated[int, typer.Option("--lines", "-n", min=0, help="Number of recent lines to show.")] = 50,

@@ -3,11 +3,13 @@
 The first run builds Jaeger, which is slow, so the stage `observability` runs them and CI does not.
 """
 
+import json
 import secrets
 import shutil
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 import pytest
 from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
@@ -19,8 +21,9 @@ from opentelemetry.util.types import AttributeValue
 
 from dockyard.clock import SystemClock
 from dockyard.telemetry import names
+from dockyard_cli import System
 from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import LocalPlatform
+from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from shop.events.v1 import events_pb2
 from shop.service_names import CHECKOUT_SERVICES
 from tests.conftest import PlatformFactory
@@ -119,6 +122,49 @@ def test_rejected_order_is_always_sampled(
     assert eventually(lambda: all(traces.get_spans(trace_id) for trace_id in trace_ids[coordination].rejected))
 
 
+@pytest.mark.usefixtures("trace_ids")
+def test_the_chapters_search_finds_compensated_orders(traces: JaegerClient) -> None:
+    tags = json.dumps({names.SAGA_OUTCOME: "compensated"})
+    assert eventually(lambda: bool(traces.search("order", operation="saga checkout", tags=tags)))
+
+
+SCHEDULED_SERVICE = """
+from datetime import datetime
+from pydantic import BaseModel
+from dockyard import RejectedError, Saga, SagaRun, Service, Transaction
+
+class Bill(BaseModel): ...
+
+service, billing = Service("billing"), Saga("billing", input=Bill)
+
+@billing.pivot
+async def send(tx: Transaction, run: SagaRun[Bill]) -> None:
+    raise RejectedError("tail sampling keeps every failure")
+
+sagas = service.coordinator(billing)
+
+@service.schedule("*/2 * * * * *")
+async def often(tx: Transaction, due_at: datetime) -> None:
+    sagas.start(tx, billing, tx.new_id("bill"), Bill())
+"""
+
+
+def test_jaeger_has_the_trace_of_a_scheduled_saga(traces: JaegerClient, tmp_path: Path) -> None:
+    (tmp_path / "dockyard.toml").write_text("[services.billing]")
+    (tmp_path / "billing").mkdir()
+    (tmp_path / "billing/main.py").write_text(SCHEDULED_SERVICE)
+
+    def is_found() -> bool:
+        return any(
+            {"schedule often", "saga billing"} <= {span.name for span in spans} for spans in traces.search("billing")
+        )
+
+    with temporary_platform(
+        PlatformOptions(otlp_endpoint=traces.endpoint, system=System.load(tmp_path / "dockyard.toml"))
+    ):
+        assert eventually(is_found)
+
+
 def send_traces(
     traces: JaegerClient,
     kind: str,
@@ -154,9 +200,9 @@ def test_tail_sampling_retains_all_anomalies_and_a_tenth_of_the_rest(traces: Jae
     send_traces(traces, "rejected", 20, attributes={names.EVENT_TYPE: events_pb2.OrderRejected.DESCRIPTOR.full_name})
 
     def all_sampled(kind: str) -> bool:
-        return traces.count_traces(kind) == 20
+        return len(traces.search(kind)) == 20
 
     for kind in ("failed", "slow", "retried", "rejected"):
         assert eventually(partial(all_sampled, kind)), kind
     # The ordinary traces were sent first, so the collector has already decided on them.
-    assert traces.count_traces("ordinary") in SAMPLED_RANGE
+    assert len(traces.search("ordinary")) in SAMPLED_RANGE

@@ -46,10 +46,10 @@ class JaegerClient:
         response = self.api.get(f"/api/traces/{trace_id}")
         return [] if response.status_code == 404 else _parse_spans(response.raise_for_status().json()["data"][0])
 
-    def count_traces(self, service: str) -> int:
-        """Return the number of Jaeger traces from the last hour that have a span from `service`, up to 1,500."""
-        response = self.api.get("/api/traces", params={"service": service, "limit": "1500", "lookback": "1h"})
-        return len(response.raise_for_status().json()["data"])
+    def search(self, service: str, **filters: str) -> list[list[JaegerSpan]]:
+        """Return the spans of the traces from the last hour that have a span from `service`, up to 1,500."""
+        query = {"service": service, "limit": "1500", "lookback": "1h", **filters}
+        return list(map(_parse_spans, self.api.get("/api/traces", params=query).raise_for_status().json()["data"]))
 
 
 def _parse_spans(trace: Mapping[str, Any]) -> list[JaegerSpan]:

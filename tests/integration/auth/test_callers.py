@@ -11,7 +11,7 @@ import pytest
 from fastapi import Depends, Request, Security
 
 from dockyard import Action, Service, Transaction, anonymous, authenticate
-from dockyard.http.app import idempotency_key
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.page_tokens import decode_page_token, encode_page_token
 from dockyard.request.metadata import current_request
 from dockyard.resilience.admission_http import rate_limit

@@ -26,7 +26,8 @@ from dockyard.errors import (
     RequestInProgressError,
     UnavailableError,
 )
-from dockyard.http.app import create_admin_app, create_app, idempotency_key
+from dockyard.http.app import create_admin_app, create_app
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem
 from dockyard.process import lag_registry
 from dockyard.telemetry import metrics, names

@@ -14,7 +14,8 @@ import uvloop
 from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
-from dockyard.http.app import create_app, idempotency_key
+from dockyard.http.app import create_app
+from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import JsonLimits, RequestBody, StrictJsonRoute
 from dockyard.http.limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, Problem

@@ -13,7 +13,7 @@ from dockyard.clock import SystemClock, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard.eventsourcing import projection_updater
+from dockyard.eventsourcing import checkpoint
 from dockyard.eventsourcing import projector as projection
 from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.store import StoredEvent
@@ -132,7 +132,7 @@ async def test_a_follower_reports_no_lag_while_the_leader_keeps_up(
 async def test_a_follower_that_takes_over_drains_the_backlog(
     database: Database, sample: SampleProjection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(projection_updater, "BATCH_SIZE_MAX", 1)
+    monkeypatch.setattr(checkpoint, "BATCH_SIZE_MAX", 1)
     monkeypatch.setattr(projection, "IDLE_POLL_INTERVAL_SECONDS", 10 * WAIT_TIMEOUT_SECONDS)
     follower = SampleProjection(database, is_leader=False)
     for stream_id in "abc":

@@ -13,7 +13,7 @@ from sqlalchemy import MetaData, func, insert, select
 from dockyard import ConflictError, RecordedEvent
 from dockyard.db import Connection
 from dockyard.db.schema import migrate
-from dockyard.eventsourcing import projection_updater
+from dockyard.eventsourcing import checkpoint
 from dockyard.eventsourcing.projection import Projection, for_each_batch
 from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP, RebuildProgress
 from dockyard.process import failpoints
@@ -32,7 +32,7 @@ SELECT_SCHEMAS = "SELECT FROM pg_namespace WHERE nspname LIKE 'rebuilding%'"
 
 @pytest.fixture(autouse=True)
 def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(projection_updater, "BATCH_SIZE_MAX", BATCH_SIZE)
+    monkeypatch.setattr(checkpoint, "BATCH_SIZE_MAX", BATCH_SIZE)
 
 
 async def rebuild(projection: Projection, key: str = "a key", *, force: bool = False) -> RebuildProgress:
@@ -85,7 +85,7 @@ async def test_rebuild_under_concurrent_writes_matches_the_events_and_does_not_d
 
 
 def _rebuild_until_killed(url: str, failpoint: str) -> None:
-    projection_updater.BATCH_SIZE_MAX = BATCH_SIZE
+    checkpoint.BATCH_SIZE_MAX = BATCH_SIZE
     failpoints.arm(failpoint)
 
     async def run() -> None:

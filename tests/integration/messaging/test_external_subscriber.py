@@ -17,7 +17,13 @@ from dockyard.erasure.eraser import Eraser
 from dockyard.jobs import queue
 from dockyard.messaging import Delivery
 from dockyard.process.lag_registry import find_lag
-from dockyard.telemetry.tracing import UNTRACED, current_traceparent, parse_trace_id, restore_context, use_context
+from dockyard.telemetry.tracing import (
+    UNTRACED_TRACEPARENT,
+    current_traceparent,
+    parse_trace_id,
+    restore_context,
+    use_context,
+)
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts
@@ -25,6 +31,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.messaging.conftest import ServiceFactory
 from tests.jobs import END_DELAYS
 from tests.running_service import RunningService, rows, run_service
+from tests.tracing import in_trace
 from tests.waiting import until
 
 
@@ -161,7 +168,7 @@ async def test_an_outside_system_gets_every_field_and_no_placeholder_for_a_trace
 
     topic = Topic("notes", events=[Filed], publishers=["notes"], subscribers=["notes"])
     async with system.run(system.declare(deliver, topic)) as running:
-        with use_context(UNTRACED):
+        with in_trace(UNTRACED_TRACEPARENT):
             async with running.service.transaction() as tx:
                 tx.publish(topic, msgspec.json.decode(b'{"tags": [{}]}', type=Filed), key="a")
         assert await bodies.get() == ("", "", b'{"tags":[{"tag":"none"}],"number":1}')

@@ -13,7 +13,7 @@ from sqlalchemy.dialects.postgresql.asyncpg import PGDialect_asyncpg
 
 import dockyard
 from dockyard.db.schema import migrate
-from dockyard.eventsourcing.projection_updater import LIVE_PREFIX, with_prefix
+from dockyard.eventsourcing.checkpoint import LIVE_PREFIX, with_prefix
 from tests.conftest import DatabaseFactory
 
 ROOT = Path(__file__).parents[3]

@@ -34,7 +34,7 @@ def export(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SpanExpo
     def run(**variables: str) -> list[ExportTraceServiceRequest]:
         for name, value in variables.items():
             monkeypatch.setenv(name, value)
-        provider = create_tracer_provider("order")
+        provider = create_tracer_provider("order", "2.1")
         provider.get_tracer("test").start_span("charge").end()
         provider.shutdown()
         return list(requests.search(b""))
@@ -55,6 +55,7 @@ def test_the_environment_overrides_the_resource(export: SpanExportRunner) -> Non
         attribute.key: attribute.value.string_value for attribute in request.resource_spans[0].resource.attributes
     }
     assert (resource["service.name"], resource["deployment.environment.name"]) == ("shop-order", "staging")
+    assert resource["service.version"] == "2.1"
 
 
 @pytest.mark.parametrize(
@@ -98,5 +99,5 @@ def test_an_unsupported_value_is_an_error_that_names_the_variable(
 
 
 def test_without_an_endpoint_requests_still_get_trace_ids() -> None:
-    span = create_tracer_provider("order").get_tracer("test").start_span("request")
+    span = create_tracer_provider("order", "2.1").get_tracer("test").start_span("request")
     assert span.get_span_context().is_valid and not span.is_recording()

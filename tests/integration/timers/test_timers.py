@@ -227,13 +227,14 @@ async def test_a_timer_of_a_prepared_transaction_waits_for_the_commit(
     assert await sent(running.url) == [("replaced", "new")]
 
 
-async def test_the_trace_continues(replica: Replica, running: RunningService) -> None:
+async def test_a_timer_has_its_own_trace_with_a_link_to_its_cause(replica: Replica, running: RunningService) -> None:
     with recording() as spans:
         with trace.get_tracer(__name__).start_as_current_span("request") as request:
             await replica.schedule("a")
         await fire(running)
     (span,) = (span for span in spans.get_finished_spans() if span.name == "timer remind")
-    assert span.parent is not None and span.parent.span_id == request.get_span_context().span_id
+    assert span.parent is None
+    assert [link.context.span_id for link in span.links] == [request.get_span_context().span_id]
 
 
 async def test_operators_list_timers_by_due_time(replica: Replica, running: RunningService) -> None:

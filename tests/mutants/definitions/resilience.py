@@ -21,8 +21,8 @@ MUTANTS = (
     ),
     Mutant(
         "any rate limit replaces the caller's default quota",
-        "libs/dockyard/resilience/default_rate_limit.py",
-        " and request.caller.id == client",
+        "libs/dockyard/resilience/admission_http.py",
+        " and caller.id == client",
         "",
         ("tests/integration/edge/test_default_rate_limit.py::test_each_user_has_a_quota_for_each_route",),
     ),

@@ -48,7 +48,7 @@ async def client(clock: ManualClock, controller: AdmissionController) -> AsyncIt
     }.items():
         routes.add_api_route(path, show_priority, dependencies=dependencies)
     app = create_app("bank", "Manages accounts.", routes)
-    app.state.rate_limiter, app.state.admission_controller = LocalRateLimiter(clock), controller
+    app.state.dockyard_rate_limiter, app.state.admission_controller = LocalRateLimiter(clock), controller
     install_early_rejection(app, ["GET /v1/transfers"])
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank/v1") as client:
         yield client

@@ -3,7 +3,6 @@ import asyncio
 import pytest
 
 from dockyard.errors import (
-    DockyardError,
     InDoubtError,
     NotFoundError,
     OverloadedError,
@@ -16,7 +15,7 @@ from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
 
 OPEN_SECONDS = 30.0
-CONFIG = BreakerConfig(calls_min=3, slow_seconds=3, open_seconds=OPEN_SECONDS)
+CONFIG = BreakerConfig(calls_min=3, slow_seconds=3, open_seconds=OPEN_SECONDS, exclude=(LookupError,))
 
 
 class FakeBankService:
@@ -81,10 +80,10 @@ async def test_open_breaker_fails_fast_with_retry_after(
 
 
 @pytest.mark.parametrize(
-    "rejection", [RejectedError("declined"), NotFoundError("no such account"), OverloadedError("too many")]
+    "rejection", [RejectedError("declined"), NotFoundError("no such account"), OverloadedError("too many"), KeyError()]
 )
 async def test_rejections_never_open_the_breaker(
-    breaker: CircuitBreaker, bank: FakeBankService, rejection: DockyardError
+    breaker: CircuitBreaker, bank: FakeBankService, rejection: Exception
 ) -> None:
     await fail(breaker, bank, rejection, times=20)
     assert breaker.state == "closed"
@@ -107,11 +106,24 @@ async def test_calls_outside_the_window_do_not_count(
     for _ in range(5):
         await fail(breaker, bank, UnavailableError("down"), times=2)
         clock.advance(CONFIG.window_seconds)
+        await breaker.call(bank.charge)
+        clock.advance(CONFIG.window_seconds)
     assert breaker.state == "closed"
     for _ in range(50):
         await breaker.call(bank.charge)
     clock.advance(CONFIG.window_seconds)
     await fail(breaker, bank, UnavailableError("down"), times=3)
+    assert breaker.state == "open"
+
+
+@pytest.mark.parametrize("error", [UnavailableError("down"), ConnectionError(), TimeoutError(), Exception("an SDK's")])
+async def test_rare_failures_in_a_row_open_the_breaker(
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock, error: Exception
+) -> None:
+    for _ in range(CONFIG.calls_min):
+        assert breaker.state == "closed"
+        clock.advance(CONFIG.window_seconds)
+        await fail(breaker, bank, error, times=1)
     assert breaker.state == "open"
 
 

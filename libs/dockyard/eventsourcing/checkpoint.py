@@ -1,0 +1,104 @@
+"""The step that carries events from the write side of CQRS to a read model.
+
+A projection's checkpoint is the position of the last event that it has applied. It commits together with the read
+model's rows, so each event takes effect once, even after a crash. See docs/patterns/cqrs.md.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
+from functools import cache
+
+from sqlalchemy import TextClause, text
+
+from dockyard.db.connection import Connection
+from dockyard.eventsourcing.position import LAST_POSITION_SQL
+from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
+
+# One transaction applies at most this many events.
+BATCH_SIZE_MAX = 500
+# Selects the live checkpoint and quarantine. A rebuild has copies of them under another prefix.
+LIVE_PREFIX = "dockyard."
+
+# Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
+ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]
+
+
+async def project_next_events(connection: Connection, checkpoint: "Checkpoint", apply: ProjectionHandler) -> EventPage:
+    """Read the events after the checkpoint, move it, and apply them. The caller's transaction does all, or nothing."""
+    position = await checkpoint.lock(connection)
+    page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
+    if page.reached > position:
+        events = await checkpoint.move_past(connection, page)
+        if events:
+            await apply(connection, events)
+    return page
+
+
+class Checkpoint:
+    """A projection's position in the event store. `quarantine` describes its failed streams, as of the last `lock`."""
+
+    def __init__(self, name: str, stream_types: Collection[str], prefix: str) -> None:
+        self._name = name
+        self._stream_types = stream_types
+        self._prefix = prefix
+        self.quarantine = QuarantineStats()
+
+    async def lock(self, connection: Connection) -> int:
+        """Return the position. Other replicas wait here until the transaction ends."""
+        rows = await connection.execute(with_prefix(LOCK_STATE, self._prefix), {"name": self._name})
+        position, *quarantine = rows.one()
+        self.quarantine = QuarantineStats(*quarantine)
+        return int(position)
+
+    async def move_past(self, connection: Connection, page: EventPage) -> list[StoredEvent]:
+        """Move to the end of a page. Return its events for this projection, except those of quarantined streams."""
+        # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
+        stream_ids = [event.stream_id for event in page.events]
+        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
+        quarantined = set(await connection.scalar(with_prefix(ADVANCE_CHECKPOINT, self._prefix), params))
+        return [
+            event
+            for event in page.events
+            if event.stream_type in self._stream_types and event.stream_id not in quarantined
+        ]
+
+
+@dataclass(frozen=True, slots=True)
+class QuarantineStats:
+    """Statistics on the event streams that a projection has quarantined because it could not apply them.
+
+    Attributes:
+        count: Number of quarantined streams.
+        oldest_age_seconds: Time since the earliest of them was quarantined.
+        is_due: True if at least one stream is due for a retry.
+    """
+
+    count: int = 0
+    oldest_age_seconds: float = 0.0
+    is_due: bool = False
+
+
+# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
+# `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
+STATE_SQL = """
+    SELECT sequence, count, seconds, is_due
+      FROM {prefix}projections AS checkpoint CROSS JOIN LATERAL (
+            SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
+                   coalesce(min(retry_at) <= now(), false) AS is_due
+              FROM {prefix}quarantined_streams WHERE projection = checkpoint.name) AS quarantine
+     WHERE name = :name
+"""
+LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
+SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
+# Also returns those of the given streams that are quarantined.
+ADVANCE_CHECKPOINT = """
+    UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
+    RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
+                     WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
+"""
+
+
+@cache
+def with_prefix(statement: str, prefix: str) -> TextClause:
+    """Return a fixed statement on the live checkpoint and quarantine, or on a rebuild's copies of them."""
+    return text(statement.format(prefix=prefix))

@@ -1,0 +1,206 @@
+"""An httpx transport with a deadline, retries, a retry budget, a circuit breaker and a bulkhead. See ADR 9."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import aclosing, contextmanager
+from dataclasses import dataclass
+
+import httpx
+from opentelemetry import baggage, propagate
+from opentelemetry.trace import Span, SpanKind
+
+from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.http.client_errors import to_http_error
+from dockyard.request.sent_requests import begin_request
+from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from dockyard.resilience.failure_classification import (
+    EARLIER_ATTEMPT_IN_DOUBT,
+    INVALID_REQUEST_ERRORS,
+    response_failure,
+)
+from dockyard.telemetry import metrics, names
+from dockyard.telemetry.tracing import start_child_span, use_span
+
+BREAKER_KEY = "dockyard.breaker_key"
+"""The name of a request extension. Failing requests with the same value count once towards opening the breaker."""
+
+SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})  # RFC 9110 §9.2.1
+IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}  # RFC 9110 §9.2.2
+# A server may send these redirects after it has processed the request, unlike 307 and 308.
+PROCESSED_REDIRECT_STATUSES = frozenset({301, 302, 303})
+NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
+ATTEMPTS_MAX = 4
+DEADLINE_SECONDS = 10.0
+
+
+@dataclass(slots=True)
+class HttpCall:
+    """The state that the attempts of one call share."""
+
+    seconds_left: float
+    is_in_doubt: bool = False
+
+
+class ResilientTransport(httpx.AsyncBaseTransport):
+    """A transport that gives any `httpx.AsyncClient` retries, a retry budget, a circuit breaker and a bulkhead.
+
+    It needs no `Service`. Create one client for each dependency and keep it, because its calls share these limits:
+
+    ```python
+    visas = httpx.AsyncClient(base_url="https://visas.example.com", transport=ResilientTransport("visas"))
+    ```
+
+    Transport errors and the statuses 408, 425, 429 and 5xx are failures. They are retried, no earlier than
+    `Retry-After`, if the method is idempotent or the request has an `Idempotency-Key`. Other requests are retried only
+    if they were not sent. A request with a streamed body, which includes `files=`, is never retried.
+
+    The last response is returned whatever its status. Without one, a request raises an `httpx.TransportError` that is
+    also `UnavailableError` (no effect) or `InDoubtError`. A successful response is covered only up to its headers.
+    Requests carry the trace context but no baggage, which may contain personal data.
+
+    Args:
+        peer: The dependency's name in errors and metrics, or a service's policy for it.
+        transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Pass one to set `verify`, `proxy` or
+            `http2`, which a client does not apply to a custom transport.
+        attempts_max: The number of attempts per request, including the first.
+        deadline_seconds: The limit for all attempts together. Defaults to 10, or to the read timeout if that is longer.
+        breaker: The thresholds of the circuit breaker.
+        calls_max: The bulkhead's limit on concurrent calls. Further calls wait.
+    """
+
+    def __init__(
+        self,
+        peer: str | CallPolicy,
+        transport: httpx.AsyncBaseTransport | None = None,
+        *,
+        attempts_max: int = ATTEMPTS_MAX,
+        deadline_seconds: float | None = None,
+        breaker: BreakerConfig | None = None,
+        calls_max: int = CONCURRENT_CALLS_MAX,
+    ) -> None:
+        if isinstance(peer, str):
+            peer = CallPolicy(peer, breaker=CircuitBreaker(peer, breaker), calls_max=calls_max)
+        self._policy = peer
+        self._transport = transport or httpx.AsyncHTTPTransport(limits=httpx.Limits(max_connections=calls_max))
+        self._attempts_max = attempts_max
+        self._deadline_seconds = deadline_seconds
+        self._ok_durations = metrics.HTTP_CLIENT_DURATION_SECONDS.labels(self._policy.peer, "ok")
+        self._failed_durations = metrics.HTTP_CLIENT_DURATION_SECONDS.labels(self._policy.peer, "failed")
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        """Send a request, with retries."""
+        call, loop = self._begin_call(request), asyncio.get_running_loop()
+        started_at = loop.time()
+        try:
+            return await self._send_with_retries(request, call)
+        except (UnavailableError, InDoubtError) as error:
+            raise to_http_error(error, is_in_doubt=call.is_in_doubt) from error
+        finally:
+            call.seconds_left -= loop.time() - started_at
+
+    async def aclose(self) -> None:
+        """Close the connections."""
+        await self._transport.aclose()
+
+    def _begin_call(self, request: httpx.Request) -> HttpCall:
+        read_seconds = request.extensions.get("timeout", {}).get("read") or 0
+        return HttpCall(self._deadline_seconds or max(DEADLINE_SECONDS, read_seconds))
+
+    async def _send_with_retries(self, request: httpx.Request, call: HttpCall) -> httpx.Response:
+        response: httpx.Response | None = None
+        was_in_doubt = False
+
+        async def attempt() -> httpx.Response:
+            nonlocal response, was_in_doubt
+            response, was_in_doubt = None, call.is_in_doubt
+            with self._observe(request) as span:
+                response = await self._send_once(request, call)
+                span.set_attribute(names.HTTP_STATUS, response.status_code)
+                failure = response_failure(response)
+                is_redirected = response.status_code in PROCESSED_REDIRECT_STATUSES
+                is_processed = is_redirected and request.method not in SAFE_METHODS
+                call.is_in_doubt = was_in_doubt or is_processed or isinstance(failure, InDoubtError)
+                return response.raise_for_status() if failure else response
+
+        try:
+            response = await self._policy.call(
+                attempt,
+                idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
+                attempts_max=self._attempts_max if isinstance(request.stream, httpx.ByteStream) else 1,
+                timeout_seconds=call.seconds_left,
+                breaker_key=request.extensions.get(BREAKER_KEY),
+            )
+        except (httpx.HTTPStatusError, UnavailableError, InDoubtError):
+            # Return the last attempt's response even if the policy rejected the retry after it.
+            if response is None:
+                raise
+        response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = was_in_doubt
+        return response
+
+    async def _send_once(self, request: httpx.Request, call: HttpCall) -> httpx.Response:
+        """Send a request, and tell an enclosing outside call whether the server may have processed it."""
+        report_not_processed, is_sent, was_in_doubt = begin_request(), False, call.is_in_doubt
+
+        def on_sending() -> None:
+            nonlocal is_sent
+            if self._policy.seconds_left <= 0:  # When a paused process resumes, tasks run before their timeouts.
+                raise TimeoutError
+            is_sent = call.is_in_doubt = True
+
+        try:
+            response = await self._exchange(request, on_sending)
+        except BaseException as error:  # Includes a cancellation while the client connects.
+            if not is_sent or isinstance(error, UnavailableError):
+                call.is_in_doubt = was_in_doubt
+                report_not_processed()
+            raise
+        if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+            report_not_processed()
+        return response
+
+    async def _exchange(self, request: httpx.Request, on_sending: Callable[[], None]) -> httpx.Response:
+        """Make one attempt. Raises `UnavailableError` if the request was not sent, or else `InDoubtError`."""
+        try:
+            on_sending()
+            response = await self._transport.handle_async_request(request)
+            response.request = request
+            if response_failure(response) and isinstance(response.stream, httpx.AsyncByteStream):
+                async with aclosing(response.stream) as chunks:  # This releases the connection for the retry.
+                    response.stream = httpx.ByteStream(b"".join([chunk async for chunk in chunks]))
+        except (DockyardError, *INVALID_REQUEST_ERRORS):
+            raise
+        except NOT_SENT_ERRORS as error:
+            message = f"cannot connect to {self._policy.peer}: {error!r}"
+            raise UnavailableError(message, code="peer-unreachable") from error
+        except (httpx.TransportError, TimeoutError) as error:
+            raise InDoubtError(f"no complete response from {self._policy.peer}: {type(error).__name__}") from error
+        return response
+
+    @contextmanager
+    def _observe(self, request: httpx.Request) -> Iterator[Span]:
+        """Give an attempt its span, and record its duration. A rejection, such as the status 422, is `ok`."""
+        # The rest of the URL may contain a secret.
+        port = request.url.port or (443 if request.url.scheme == "https" else 80)
+        span = start_child_span(
+            request.method,
+            kind=SpanKind.CLIENT,
+            attributes={
+                names.HTTP_METHOD: request.method,
+                names.SERVER_ADDRESS: request.url.host,
+                names.SERVER_PORT: port,
+            },
+        )
+        loop = asyncio.get_running_loop()
+        started_at = loop.time()
+        try:
+            with use_span(span):
+                propagate.inject(request.headers, baggage.clear())
+                yield span
+        except BaseException as error:  # The call's deadline arrives here as a cancellation.
+            span.set_attribute(names.ERROR_TYPE, type(error).__name__)
+            self._failed_durations.observe(loop.time() - started_at)
+            raise
+        finally:
+            span.end()
+        self._ok_durations.observe(loop.time() - started_at)

@@ -1,0 +1,56 @@
+"""Try-confirm-cancel (TCC): try every action, decide, and then confirm all of them or cancel all of them.
+
+That is a saga, so the saga's driver runs it. A try's compensation is its cancel, which follows if a later try or the
+decision is rejected. The confirms come after the decision, so they are retried until they succeed. Two-phase commit
+has the same steps under other names: prepare, roll back and commit. See docs/patterns/tcc.md.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from dockyard.execution_mode import ExecutionMode
+from dockyard.idempotency.barrier import Operation
+from dockyard.jobs.retry_rule import RetryPolicy
+from dockyard.saga.definition import PHASE_PREFIXES, RemoteActivity, Step, StepKind, Variant
+
+
+def try_then_confirm(steps: list[Step], decision: list[Step], variant: Variant, retry: RetryPolicy) -> list[Step]:
+    """Split each action, which is a step with a `resource`, into a try before the decision and a confirm after it."""
+    actions = [step for step in steps if step.resource]
+    tries = [_as_try(step, variant) if step in actions else _beside_tries(step, actions, variant) for step in steps]
+    confirms = [_as_confirm(action, variant.mode, retry) for action in actions]
+    return [*tries, *decision, *confirms]
+
+
+def _as_try(step: Step, variant: Variant) -> Step:
+    """Turn an action into a try (or prepare), whose compensation is the cancel (or rollback)."""
+    assert isinstance(step.do, RemoteActivity)
+    mode = variant.mode
+    tcc_group = "try" if variant.parallel_tries else step.group
+    # A hold is cancelled and a prepared transaction is rolled back, so neither needs the action's compensation.
+    hold_timeout_ms = variant.hold_timeout // timedelta(milliseconds=1)
+    activity = replace(step.do, mode=mode, needs_compensation=False)
+    return replace(
+        step,
+        name=step.name_in(mode),
+        do=replace(activity, hold_timeout_ms=hold_timeout_ms),
+        undo=replace(activity, operation=Operation.UNDO, build_request=None),
+        # Prepares in parallel could deadlock across databases, where PostgreSQL cannot detect it.
+        group=tcc_group if mode is ExecutionMode.RESERVE else "",
+        parallel_max=step.parallel_max if mode is ExecutionMode.RESERVE else 1,
+    )
+
+
+def _as_confirm(step: Step, mode: ExecutionMode, retry: RetryPolicy) -> Step:
+    """Return an action's confirm (or commit). It follows the decision, so it is retried and never compensated."""
+    assert isinstance(step.undo, RemoteActivity)
+    prefix = PHASE_PREFIXES[mode][1]
+    confirm = replace(step.undo, operation=Operation.CONFIRM, mode=mode)
+    second = Step(f"{prefix}-{step.resource}", confirm, kind=StepKind.RETRIABLE, retry=retry, group=prefix)
+    return replace(second, first_phase=step.name_in(mode), parallel_max=step.parallel_max)
+
+
+def _beside_tries(step: Step, actions: list[Step], variant: Variant) -> Step:
+    """Keep a step in the same group as the tries of its `parallel` block, which may otherwise split the block."""
+    groups = {action.group: _as_try(action, variant).group for action in actions if action.group}
+    return replace(step, group=groups.get(step.group, step.group))
