@@ -84,7 +84,8 @@ async def retry(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
 async def _retry_in_client(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
     audience.tell("Grace orders a lamp. The provider drops three connections.")
     order_id = await shop.place(card_token="tok_flaky:dropped")
-    entries = await shop.wait_for_timeline(order_id)
+    await shop.wait_for_timeline(order_id)
+    entries = (await shop.api.get("order", f"/v1/orders/{order_id}/timeline"))["entries"]
     times = [datetime.fromisoformat(entry["at"]).timestamp() for entry in entries if entry["service"] == "payment"]
     audience.tell("HTTP attempt 1 failed.", "bad", at=times[0])
     for number, (previous, at) in enumerate(pairwise(times), 2):

@@ -38,8 +38,8 @@ async def tracing(shop: ShopClient[Any], audience: Audience) -> list[Observation
         return {name: spans[name] for name in HOPS if name in spans}
 
     async with shop.provider_fault(delay_seconds=FAULT_SECONDS):
+        audience.tell("Ada orders a lamp. The order service is set to die after the charge.")
         order_id = await shop.place()
-        audience.tell("Ada orders a lamp. The order service is set to die after the charge.", order_id=order_id)
         # A process that is killed loses the spans that it has yet to export.
         await shop.wait("the request's span", find_hops, lambda hops: "order: POST /v1/orders" in hops)
         await shop.arm_failpoint("saga.before-call:book-shipment.do", "kill")
@@ -49,7 +49,9 @@ async def tracing(shop: ShopClient[Any], audience: Audience) -> list[Observation
     for name, span in hops.items():
         audience.tell(f"Trace {trace_ids.index(span.trace_id) + 1}  {name:34} {HOPS[name]}", at=span.start_ns / 1e9)
     if len(trace_ids) == 1:
-        audience.tell("These spans are in one trace:", "good", command=f"dockyard trace {trace_ids[0]}")
+        audience.tell(
+            "These spans are in one trace:", "good", order_id=order_id, command=f"dockyard trace {trace_ids[0]}"
+        )
     else:
         audience.tell(f"These spans are in {len(trace_ids)} traces, and none leads to the next.", "bad")
     return [

@@ -134,10 +134,11 @@ def test_every_documented_make_target_exists() -> None:
         (path.name, target)
         for path, text in markdown_pages()
         for code in re.findall(r"```sh\n.*?```|`[^`\n]+`", text, re.DOTALL)
-        for target in re.findall(r"(?:^`|\n)make ([a-z][a-z0-9-]*)", code)
+        for target in re.findall(r"(?:^`|\n)make ([a-z][\w-]*)", code)
     }
+    targets = {*make_targets(), *(f"example-{path.stem}" for path in ROOT.glob("examples/patterns/*.py"))}
     assert ("README.md", "demo") in mentioned
-    assert [(name, target) for name, target in sorted(mentioned) if target not in make_targets()] == []
+    assert [(name, target) for name, target in sorted(mentioned) if target not in targets] == []
 
 
 def test_documents_have_no_broken_links() -> None:

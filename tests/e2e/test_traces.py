@@ -193,7 +193,9 @@ def test_a_3d_secure_wait_is_a_span_to_which_the_confirmation_and_its_webhook_li
     refresh = "order: saga checkout > order: charge > payment: charge > payment: refresh charge"
     order = {label(span): span for span in wait_for_trace(collector, trace_id, ["order: wait for charge", refresh])}
     root = "psp: POST /3ds/{token}/{decision}"
-    confirmation = wait_for_trace(collector, confirmation_trace_id, ["payment: POST /v1/webhooks/psp"], root)
+    confirmation = wait_for_trace(
+        collector, confirmation_trace_id, ["psp: POST > payment: POST /v1/webhooks/psp"], root
+    )
     wait = order["order: wait for charge"]
     (webhook,) = [span for span in confirmation if span.links.get(wait.span_id) == trace_id]
     assert order["payment: refresh charge"].links == {webhook.span_id: confirmation_trace_id}

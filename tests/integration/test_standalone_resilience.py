@@ -30,8 +30,9 @@ async def test_retries_release_their_connection_and_open_the_breaker() -> None:
         methods.append(request.method)
         return Response("busy", 503)
 
+    one_connection = httpx.AsyncHTTPTransport(limits=httpx.Limits(max_connections=1))
     breaker = BreakerConfig(open_seconds=3600)
-    async with serve_http(bank) as server, open_client(server.base_url, calls_max=1, breaker=breaker) as client:
+    async with serve_http(bank) as server, open_client(server.base_url, one_connection, breaker=breaker) as client:
         for response in (await client.post("/"), await client.get("/")):
             assert (response.status_code, response.text) == (503, "busy") and response.elapsed
         with pytest.raises(httpx.TransportError, match="is open"):
@@ -60,6 +61,18 @@ async def test_a_request_that_may_have_arrived_stays_in_doubt(key: str, attempts
     assert len(requests) == attempts and not isinstance(raised.value, httpx.ConnectError)
 
 
+async def test_a_redirected_post_stays_in_doubt() -> None:
+    def redirect(request: httpx.Request) -> httpx.Response:
+        if request.method == "GET":
+            raise httpx.ConnectError("refused")
+        return httpx.Response(303, headers={"Location": "/receipt"})
+
+    async with open_client("http://bank", httpx.MockTransport(redirect)) as client:
+        with pytest.raises(InDoubtError) as raised:
+            await client.post("/", follow_redirects=True)
+    assert not isinstance(raised.value, httpx.ConnectError)
+
+
 async def get_statuses(app: FastAPI, *users: str) -> list[int]:
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank") as client:
         return [(await client.get("/", params={"user": user})).status_code for user in users]
@@ -69,7 +82,7 @@ async def get_statuses(app: FastAPI, *users: str) -> list[int]:
 async def test_a_request_that_one_limit_refuses_uses_nothing_of_another(is_service: bool) -> None:
     app = create_app("bank", "", FastAPI().router) if is_service else FastAPI()
     app.router.routes.clear()
-    limits = [rate_limit("2/24h", key=lambda: "all"), rate_limit("1/24h", key=lambda user: user)]
+    limits = [*(rate_limit("2/24h", key=lambda: "all") for _ in range(2)), rate_limit("1/24h", key=lambda user: user)]
     app.get("/", dependencies=[Depends(limit) for limit in limits])(lambda: None)
     assert await get_statuses(app, "mallory", "mallory", "mallory", "ada", "grace") == [200, 429, 429, 200, 429]
 

@@ -95,7 +95,7 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.service }}: the circuit breaker for {{ $labels.peer }} is open"}
-      # With little traffic, too few calls fail to open a circuit breaker.
+      # With little traffic, a circuit breaker opens late.
       - alert: HttpPeerUnavailable
         expr: |
           sum by (service, peer) (rate(dockyard_http_client_duration_seconds_count{outcome="failed"}[2m])) > 0

@@ -223,8 +223,9 @@ class CommandHandler(Generic[RequestT, ResultT]):
 
         async def keep(unit: UnitOfWork, payloads: Sequence[bytes]) -> Sequence[bool]:
             work = partial(hook, Transaction(unit), [self._result_codec.decode(payload) for payload in payloads])
-            invocation = Invocation(name_of(hook), work, self.timeout_seconds)
-            return await run_handler(unit.context.settings, unit.connection, invocation)
+            with ensure_trace(f"purge keys of {self.name}"):
+                invocation = Invocation(name_of(hook), work, self.timeout_seconds)
+                return await run_handler(unit.context.settings, unit.connection, invocation)
 
         self._keep_keys = keep
         return hook

@@ -6,6 +6,8 @@ import httpx
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 
+NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
+
 
 class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
     """An error raised when an HTTP request failed without a response and the server did not process it.
@@ -23,7 +25,8 @@ def to_http_error(error: DockyardError, *, is_in_doubt: bool) -> DockyardError:
     """Convert the last failure of a call to an error that `except httpx.TimeoutException` and the like can catch."""
     httpx_class: type = httpx.TransportError
     if isinstance(error.__cause__, httpx.TransportError) and not isinstance(error.__cause__, DockyardError):
-        httpx_class = type(error.__cause__)
+        if not (is_in_doubt and isinstance(error.__cause__, NOT_SENT_ERRORS)):
+            httpx_class = type(error.__cause__)
     elif isinstance(error.__cause__, TimeoutError):
         httpx_class = httpx.ReadTimeout if is_in_doubt else httpx.ConnectTimeout
     elif error.code == "peer-unreachable" and not is_in_doubt:

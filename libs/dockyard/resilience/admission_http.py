@@ -34,7 +34,7 @@ from dockyard.telemetry import metrics
 # The limits of the controller that `admit` uses if the service declares none.
 DEFAULT_CAPACITY = 256
 DEFAULT_LATENCY_SECONDS_MAX = 2.5
-_IS_COUNTED = "dockyard.is_counted"
+_IS_COUNTED, _COUNTED_QUOTAS = "dockyard.is_counted", "dockyard.counted_quotas"
 
 Dependency = Callable[..., Awaitable[None]]
 RateLimit = str | RateLimitPolicy
@@ -196,10 +196,10 @@ def rate_limit(
     Args:
         policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
             A function is called for each request, so it can read the service's settings.
-        key: A dependency that returns the identity to limit by. Defaults to `Caller.id` of the request's caller, or
-            to the client's IP address if it has none. Behind a proxy, let the server trust its forwarded headers.
+        key: A dependency with annotated parameters, which returns the identity to limit by. Defaults to `Caller.id`,
+            or else the client's IP address. Behind a proxy, let the server trust its forwarded headers.
         redis: A client of `redis.asyncio`. All processes that use its database share each policy's quota. Defaults to
-            the service's Redis, if there is one.
+            the service's Redis, if there is one. A client needs one event loop, so test in `with TestClient(app)`.
 
     Raises:
         ValueError: The policy cannot be parsed.
@@ -215,9 +215,14 @@ def rate_limit(
         async def count(client: str) -> None:
             current = parsed() if callable(parsed) else parsed
             limiter = own_limiter or get_rate_limiter(get_service_app(request))
+            counted = request.scope.setdefault(_COUNTED_QUOTAS, set())
+            if (limiter, current, client) in counted:  # As with one limit on both a router and its route.
+                return
+            counted.add((limiter, current, client))
             quota = use_quota(limiter, current, client, _create_replay_check(request))
             try:
-                response.headers.update(await stack.enter_async_context(quota))
+                for name, value in (await stack.enter_async_context(quota)).items():
+                    response.headers.append(name, value)
             except RateLimitedError as error:
                 if APP_KEY in request.scope:
                     raise

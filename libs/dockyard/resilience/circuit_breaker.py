@@ -54,6 +54,8 @@ class CircuitBreaker:
     """
 
     def __init__(self, peer: str, config: "BreakerConfig | None" = None, clock: Clock | None = None) -> None:
+        if not isinstance(config, BreakerConfig | None):
+            raise TypeError(f"the circuit breaker for {peer} needs a `BreakerConfig`, not {type(config).__name__}")
         self._peer = peer
         self._config = config or BreakerConfig()
         self._clock = clock or SystemClock()
@@ -103,6 +105,8 @@ class CircuitBreaker:
         Raises:
             UnavailableError: With the code `breaker-open`, if the breaker is open. `work` did not run.
         """
+        if not callable(work):
+            raise TypeError("pass a function, which an open breaker need not call: `breaker.call(lambda: fetch(url))`")
         self.check()
         is_trial = self._trial_running = self.state == STATE_HALF_OPEN
         started_at = self._clock.monotonic()
@@ -155,7 +159,7 @@ class BreakerConfig:
         window_seconds: Older calls leave the window.
         slow_seconds: A call that succeeds after more than this counts as failed. By default, only a timeout does.
         open_seconds: How long the breaker rejects calls before it admits a trial.
-        exclude: The exceptions with which a healthy dependency rejects a call, such as an SDK's `CardDeclined`.
+        exclude: The exceptions with which a healthy dependency rejects a call, such as an SDK's `NotFound`.
     """
 
     failure_rate: float = 0.5

@@ -16,9 +16,13 @@ from dockyard.network.urls import proxy_for
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.failure_classification import response_failure
 from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
-from dockyard.resilience.http_transport import ATTEMPTS_MAX, DEADLINE_SECONDS, HttpCall, ResilientTransport
-
-RESPONSE_BYTES_MAX = 16 * 1024 * 1024
+from dockyard.resilience.http_transport import (
+    ATTEMPTS_MAX,
+    DEADLINE_SECONDS,
+    RESPONSE_BYTES_MAX,
+    HttpCall,
+    ResilientTransport,
+)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -10,7 +10,7 @@ from opentelemetry import baggage, propagate
 from opentelemetry.trace import Span, SpanKind
 
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.http.client_errors import to_http_error
+from dockyard.http.client_errors import NOT_SENT_ERRORS, to_http_error
 from dockyard.request.sent_requests import begin_request
 from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
@@ -29,9 +29,9 @@ SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})  # RFC 9110 §9.2.
 IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}  # RFC 9110 §9.2.2
 # A server may send these redirects after it has processed the request, unlike 307 and 308.
 PROCESSED_REDIRECT_STATUSES = frozenset({301, 302, 303})
-NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 ATTEMPTS_MAX = 4
 DEADLINE_SECONDS = 10.0
+RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
 @dataclass(slots=True)
@@ -61,11 +61,11 @@ class ResilientTransport(httpx.AsyncBaseTransport):
 
     Args:
         peer: The dependency's name in errors and metrics, or a service's policy for it.
-        transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Pass one to set `verify`, `proxy` or
-            `http2`, which a client does not apply to a custom transport.
+        transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy` and `http2`
+            here. On the client, `proxy` would bypass this transport, and the others and `HTTPS_PROXY` have no effect.
         attempts_max: The number of attempts per request, including the first.
         deadline_seconds: The limit for all attempts together. Defaults to 10, or to the read timeout if that is longer.
-        breaker: The thresholds of the circuit breaker.
+        breaker: The thresholds of the circuit breaker. Each attempt counts, unless its request has a `BREAKER_KEY`.
         calls_max: The bulkhead's limit on concurrent calls. Further calls wait.
     """
 
@@ -82,7 +82,9 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         if isinstance(peer, str):
             peer = CallPolicy(peer, breaker=CircuitBreaker(peer, breaker), calls_max=calls_max)
         self._policy = peer
-        self._transport = transport or httpx.AsyncHTTPTransport(limits=httpx.Limits(max_connections=calls_max))
+        self._transport = transport or httpx.AsyncHTTPTransport(
+            limits=httpx.Limits(max_keepalive_connections=calls_max)
+        )
         self._attempts_max = attempts_max
         self._deadline_seconds = deadline_seconds
         self._ok_durations = metrics.HTTP_CLIENT_DURATION_SECONDS.labels(self._policy.peer, "ok")
@@ -98,6 +100,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             raise to_http_error(error, is_in_doubt=call.is_in_doubt) from error
         finally:
             call.seconds_left -= loop.time() - started_at
+            # A redirect inherits the request's extensions.
+            request.extensions = {**request.extensions, EARLIER_ATTEMPT_IN_DOUBT: call.is_in_doubt}
 
     async def aclose(self) -> None:
         """Close the connections."""
@@ -105,7 +109,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
 
     def _begin_call(self, request: httpx.Request) -> HttpCall:
         read_seconds = request.extensions.get("timeout", {}).get("read") or 0
-        return HttpCall(self._deadline_seconds or max(DEADLINE_SECONDS, read_seconds))
+        is_in_doubt = bool(request.extensions.get(EARLIER_ATTEMPT_IN_DOUBT))
+        return HttpCall(self._deadline_seconds or max(DEADLINE_SECONDS, read_seconds), is_in_doubt)
 
     async def _send_with_retries(self, request: httpx.Request, call: HttpCall) -> httpx.Response:
         response: httpx.Response | None = None
@@ -166,8 +171,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             response = await self._transport.handle_async_request(request)
             response.request = request
             if response_failure(response) and isinstance(response.stream, httpx.AsyncByteStream):
-                async with aclosing(response.stream) as chunks:  # This releases the connection for the retry.
-                    response.stream = httpx.ByteStream(b"".join([chunk async for chunk in chunks]))
+                response.stream = await _buffer(response.stream)
         except (DockyardError, *INVALID_REQUEST_ERRORS):
             raise
         except NOT_SENT_ERRORS as error:
@@ -204,3 +208,14 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         finally:
             span.end()
         self._ok_durations.observe(loop.time() - started_at)
+
+
+async def _buffer(stream: httpx.AsyncByteStream) -> httpx.ByteStream:
+    """Read the body of a failed response, which releases its connection for the retry."""
+    body = bytearray()
+    async with aclosing(stream):
+        async for chunk in stream:
+            body += chunk
+            if len(body) > RESPONSE_BYTES_MAX:
+                raise InDoubtError(f"an error response exceeds {RESPONSE_BYTES_MAX} bytes", code="unusable-response")
+    return httpx.ByteStream(bytes(body))

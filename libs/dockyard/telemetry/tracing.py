@@ -189,6 +189,8 @@ def child_span(
 def root_span(name: str, *, attributes: Attributes = None) -> AbstractContextManager[Span]:
     """Run a `with` block in a new trace, with a link to the current span."""
     cause = trace.get_current_span().get_span_context()
+    if cause.trace_id == _EXCLUDED_TRACE_ID:
+        return child_span(name)
     links = [trace.Link(cause)] if cause.trace_flags.sampled else []
     return _run_in(tracer.start_span(name, Context(), attributes=attributes, links=links))
 
