@@ -171,7 +171,9 @@ check-all: $(STAMP) ## Run every check, which takes hours; STAGES="…" selects 
 
 # Run a file of examples/patterns on temporary servers, and print its requests: `make example-saga`.
 example-%: examples/patterns/%.py $(STAMP)
-	@$(BIN)/python -m pytest --quiet --capture=no --tb=short $(WARNINGS) tests/examples/test_patterns.py -k test_$*_
+	@echo "Running $< with the requests in tests/examples/test_patterns.py."
+	@GRPC_VERBOSITY=ERROR $(BIN)/python -m pytest --quiet --capture=no --show-capture=no --tb=short $(WARNINGS) \
+	  tests/examples/test_patterns.py -k test_$*_
 
 example-retry example-circuit_breaker example-rate_limiting: example-%: $(CLI)
 	@$(BIN)/python examples/patterns/$*.py

@@ -25,7 +25,8 @@ async def main() -> None:
     async with httpx.AsyncClient(base_url="https://provider.example", transport=transport, timeout=1) as provider:
         # A POST that failed may have charged the card, so it is repeated only if it has an idempotency key.
         response = await provider.post("/charges", json={"cents": 4999}, headers={"Idempotency-Key": "order-1"})
-    print(f"the caller gets {response.status_code}")  # Always the last response, even a 503.
+    # This is the last response, even a 503. After a timeout or with an open breaker, it is an `httpx.TransportError`.
+    print(f"the caller gets {response.status_code}")
 
 
 if __name__ == "__main__":

@@ -15,6 +15,8 @@ from sqlalchemy.schema import CreateTable
 
 from dockyard import Service
 from dockyard.messaging import reconciliation
+from dockyard.telemetry.logs import create_json_handler
+from dockyard_cli.local.ports import free_port
 from examples.patterns import (
     backpressure,
     choreography,
@@ -66,7 +68,18 @@ def run(make_database: DatabaseFactory, clean_redis: str, monkeypatch: pytest.Mo
 async def print_exchange(response: httpx.Response) -> None:
     request, key = response.request, response.request.headers.get("Idempotency-Key")
     print(request.method, request.url.path, request.content.decode(), f"(key {key})" if key else "")
-    print(" ", response.status_code, (await response.aread()).decode())
+    wait = f" (Retry-After: {response.headers['Retry-After']})" if "Retry-After" in response.headers else ""
+    print(f"  {response.status_code}{wait}", (await response.aread()).decode())
+
+
+async def print_timelines(order: RunningService) -> None:
+    for item in (await order.admin_http.get("/v1/transactions?state=all")).raise_for_status().json()["transactions"]:
+        print(f"What the services did for {item['transaction_id']}:")
+        for entry in (await order.admin_http.get(f"/v1/transactions/{item['transaction_id']}/timeline")).json()[
+            "entries"
+        ]:
+            if entry["kind"] in ("effect", "message"):
+                print(f"  {entry['service']}: {entry['description']}")
 
 
 def calling(**peers: str) -> dict[str, Any]:
@@ -102,20 +115,28 @@ async def test_saga_puts_the_stock_back_and_does_not_oversell(run: Run) -> None:
     ):
         await inventory.rows("INSERT INTO stock VALUES ('lamp', 1)")
         assert await finish_checkout(order, {"item": LAMP, "card": {"token": "tok_declined"}}) == "compensated"
+        await print_timelines(order)
+        print("The only lamp is back in stock, and two orders race for it.")
         rivals = [finish_checkout(order, {"item": LAMP, "card": {"token": "tok_ok"}}) for _ in range(2)]
         assert sorted(await asyncio.gather(*rivals)) == ["compensated", "completed"]
         assert await order.rows("SELECT count(*) FROM shipments") == [(1,)]
 
 
 async def test_choreography_charges_one_order_and_restocks_a_declined_one(run: Run) -> None:
-    async with run(choreography.order, choreography.stock, **calling(payment="127.0.0.1:1")) as order:
+    port = free_port()  # Only for the timeline.
+    async with run(choreography.order, choreography.stock, **calling(payment=f"127.0.0.1:{port}")) as order:
         await order.rows("INSERT INTO stock VALUES ('lamp', 2)")
         for token in ("tok_ok", "tok_declined"):
             assert (await post(order, LAMP | {"card_token": token})).is_success
         await until_rows(order, "SELECT available FROM stock", (0,))
-        async with run(choreography.payment, choreography.charges) as payment:
+        print("Both lamps are deducted. Their events wait for the payment service.")
+        async with (
+            run(choreography.payment, choreography.charges, **PARTICIPANT) as payment,
+            payment.serve_grpc("internal", port),
+        ):
             await until_rows(order, "SELECT available FROM stock", (1,))
             await until_rows(payment, "SELECT count(*) FROM charges", (1,))
+            await print_timelines(order)
 
 
 async def test_tcc_holds_the_stock_and_then_confirms_or_cancels(run: Run) -> None:
@@ -129,6 +150,7 @@ async def test_tcc_holds_the_stock_and_then_confirms_or_cancels(run: Run) -> Non
         assert await inventory.rows("SELECT on_hand, held FROM stock") == [(3, 0)]
         assert await finish_checkout(order, {"item": LAMP, "card_token": "tok_ok"}) == "completed"
         assert await inventory.rows("SELECT on_hand, held FROM stock") == [(2, 0)]
+        await print_timelines(order)
 
 
 async def test_idempotency_charges_once_for_each_key(run: Run) -> None:
@@ -136,13 +158,14 @@ async def test_idempotency_charges_once_for_each_key(run: Run) -> None:
         first, second = await asyncio.gather(*(post(payment, {"lamps": 1}, "/charges", "same") for _ in range(2)))
         assert first.json() == second.json()
         assert (await post(payment, {"lamps": 2}, "/charges", "same")).status_code == 422
-        assert await payment.rows("SELECT * FROM charges") == [(first.json()["id"], "ada", 4999)]
+        assert await payment.rows("SELECT * FROM charges") == [(first.json()["id"], "ada", idempotency.LAMP_CENTS)]
 
 
 async def test_outbox_delivers_an_event_to_a_subscriber_that_starts_later(run: Run) -> None:
     async with run(outbox.order, outbox.orders) as order:
         order_id = (await post(order, {"sku": "lamp"})).json()["order_id"]
         assert await order.rows("SELECT id FROM orders") == [(order_id,)]
+        print("Shipping is down. The outbox has", await order.rows("SELECT type, subject FROM dockyard.outbox"))
         async with run(outbox.shipping, outbox.shipments) as shipping:
             await until_rows(shipping, "SELECT * FROM shipments", (order_id, "lamp"))
 
@@ -161,6 +184,7 @@ async def test_cqrs_lists_a_customers_own_writes(run: Run) -> None:
         for sku in ("lamp", "desk"):
             await post(order, {"sku": sku})
         assert [row["sku"] for row in (await order.http.get("/orders")).json()] == ["desk", "lamp"]
+        print("Another customer asks:")
         assert (await order.http.get("/orders", headers=bearer("bob"))).json() == []
 
 
@@ -179,13 +203,20 @@ def test_a_script_needs_no_setting_database_or_grpc(name: str) -> None:
     assert {"sqlalchemy", "asyncpg", "grpc", "httpx"} & set(result.stderr.split()) == {"httpx"}
 
 
-async def test_tracing_connects_the_spans_of_three_services(run: Run) -> None:
+async def test_tracing_connects_the_spans_of_three_services(
+    run: Run, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    caplog.set_level("INFO", tracing.log.name)
+    monkeypatch.setattr(tracing.log, "handlers", [create_json_handler("example")])
+
     async def is_shipped() -> bool:
         return "process OrderPaid" in {span.name for span in spans.get_finished_spans()}
 
     def draw(parent_id: int | None, depth: int = 0) -> Iterator[str]:
         for span in sorted(spans.get_finished_spans(), key=lambda span: span.start_time or 0):
             if (span.parent.span_id if span.parent else None) == parent_id:
+                milliseconds = ((span.end_time or 0) - (span.start_time or 0)) / 1e6
+                print(f"{milliseconds:5.0f} ms {'  ' * depth} {span.name} ({span.kind.name.lower()})")
                 yield "  " * depth + span.name
                 yield from draw(span.context.span_id, depth + 1)
 
@@ -198,7 +229,7 @@ async def test_tracing_connects_the_spans_of_three_services(run: Run) -> None:
         ):
             await post(order, {"sku": "lamp"})
             await until(is_shipped)
-    print("The trace:", *draw(None), sep="\n")
+    print("The trace:")
     assert {"POST /orders", "  " * 4 + "check for fraud", "  " * 5 + "choose a carrier"} <= set(draw(None))
 
 
@@ -215,8 +246,9 @@ async def test_backpressure_refuses_orders_until_shipping_has_caught_up(
 
     async with run(backpressure.order) as order:
         assert await is_accepted()
-        await order.rows("UPDATE dockyard.outbox SET written_at = now() - interval '2 minutes'")
-        await until(is_refused, interval_seconds=0.1)
+        await order.rows("UPDATE dockyard.outbox SET written_at = now() - interval '1 hour'")
+        print("Shipping is down, and this test has made its oldest event an hour old.")
+        await until(is_refused, interval_seconds=2)
         assert parse_problem(await post(order, {"sku": "lamp"})) == (429, "backpressure")
         async with run(backpressure.shipping):
-            await until(is_accepted, interval_seconds=0.1)
+            await until(is_accepted, interval_seconds=2)

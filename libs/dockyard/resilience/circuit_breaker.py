@@ -13,7 +13,7 @@ See docs/patterns/circuit-breaker.md.
 import asyncio
 import math
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -61,6 +61,7 @@ class CircuitBreaker:
         self._clock = clock or SystemClock()
         self._window = _CallOutcomeWindow(self._config)
         self._listener = _BreakerStateListener(peer, self._clock, self._window)
+        self._excluded = tuple(self._config.exclude)
         self._trial_running = False
         self._asked_to_wait_until = -math.inf
         # The keys of the calls that have failed since the last success.
@@ -117,7 +118,7 @@ class CircuitBreaker:
             return result
         except (Exception, asyncio.CancelledError) as error:
             seconds = self._clock.monotonic() - started_at
-            healthy = isinstance(error, self._config.exclude) or _is_healthy(error, seconds)
+            healthy = isinstance(error, self._excluded) or _is_healthy(error, seconds)
             if healthy is False and (wait_seconds := requested_wait_seconds(error)):
                 self._asked_to_wait_until = self._clock.monotonic() + wait_seconds
             raise
@@ -168,7 +169,11 @@ class BreakerConfig:
     window_seconds: float = 10.0
     slow_seconds: float = math.inf
     open_seconds: float = 1.0
-    exclude: tuple[type[Exception], ...] = ()
+    exclude: Sequence[type[Exception]] = ()
+
+    def __post_init__(self) -> None:
+        if not 0 < self.failure_rate <= 1 or min(self.calls_min, self.calls_max, self.window_seconds) <= 0:
+            raise ValueError(f"a breaker needs a `failure_rate` of at most 1, and positive limits, not {self}")
 
 
 class _CallOutcomeWindow:

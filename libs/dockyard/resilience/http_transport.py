@@ -63,7 +63,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         peer: The dependency's name in errors and metrics, or a service's policy for it.
         transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy` and `http2`
             here. On the client, `proxy` would bypass this transport, and the others and `HTTPS_PROXY` have no effect.
-        attempts_max: The number of attempts per request, including the first.
+        attempts_max: The number of attempts per request, including the first. An open breaker ends them early.
         deadline_seconds: The limit for all attempts together. Defaults to 10, or to the read timeout if that is longer.
         breaker: The thresholds of the circuit breaker. Each attempt counts, unless its request has a `BREAKER_KEY`.
         calls_max: The bulkhead's limit on concurrent calls. Further calls wait.
