@@ -204,7 +204,7 @@ class ChoreographyTracker:
                 context.peer_address(step.action.participant)
             context.get(success_events)[self.kind, step.action.participant, step.action.name] = step.completed.__name__
         must_wait = UnreadAnswers(context, broker, self.choreography.topic).may_include if broker else None
-        declare_timers(context, self._deadline, must_wait)
+        declare_timers(context, self._deadline, must_wait, is_deadline=True)
         context.get(sql.start_maintenance)
 
     async def handle(self, batch: Sequence[ReceivedEvent]) -> None:

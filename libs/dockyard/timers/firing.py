@@ -39,7 +39,13 @@ class Firing(NamedTuple):
     finish: JobReplacement
 
 
-def declare_timers(context: FrameworkContext, command: TimerCommand[Any], must_wait: WaitCheck | None = None) -> None:
+def declare_timers(
+    context: FrameworkContext,
+    command: TimerCommand[Any],
+    must_wait: WaitCheck | None = None,
+    *,
+    is_deadline: bool = False,
+) -> None:
     """Accept and fire the timers of a command. Call this at startup."""
 
     def prepare(timer: Job) -> Firing:
@@ -47,7 +53,14 @@ def declare_timers(context: FrameworkContext, command: TimerCommand[Any], must_w
         return Firing(command.function, request, timer.key, JobReplacement(timer.kind, timer.key, finishes=timer))
 
     context.get(Scheduler).commands[command.name] = command
-    declare_firing(context, KIND_PREFIX + command.name, command.timeout_seconds, prepare, must_wait=must_wait)
+    declare_firing(
+        context,
+        KIND_PREFIX + command.name,
+        command.timeout_seconds,
+        prepare,
+        must_wait=must_wait,
+        is_deadline=is_deadline,
+    )
 
 
 def declare_firing(
@@ -56,11 +69,12 @@ def declare_firing(
     timeout_seconds: float | None,
     prepare: Callable[[Job], Firing],
     ensure_job: Callable[[], Awaitable[None]] | None = None,
+    *,
     must_wait: WaitCheck | None = None,
+    is_deadline: bool = False,
 ) -> None:
     """Declare a kind of job that calls a handler in a transaction. A rejection finishes the job without an effect."""
     category, _, name = kind.partition(":")
-    is_deadline = must_wait is not None
 
     async def run_handler(unit: UnitOfWork, jobs: Sequence[Job]) -> list[None]:
         await begin_jobs(unit.connection, jobs)
