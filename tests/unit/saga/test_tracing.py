@@ -59,7 +59,7 @@ async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
 async def test_a_step_that_runs_out_of_attempts_is_marked(spans: InMemorySpanExporter) -> None:
     async with running_scheduler(network=failing_network("charge", InDoubtError("response lost"), 100)) as harness:
         await run_saga(harness)
-    assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate charge", "compensate deduct"]
+    assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "undo-charge", "undo-deduct"]
 
 
 async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(spans: InMemorySpanExporter) -> None:
