@@ -23,8 +23,8 @@ MUTANTS = (
     Mutant(
         "a deadline ignores unread answers",
         "libs/dockyard/choreography/tracker.py",
-        "self._deadline, must_wait)",
-        "self._deadline)",
+        "self._deadline, must_wait,",
+        "self._deadline,",
         (f"{FLOWS}::test_a_deadline_waits_for_unread_answers_within_a_bound",),
     ),
     Mutant(
