@@ -130,7 +130,7 @@ dev: $(CLI) ## Run the platform in the foreground, and restart a service when it
 
 .PHONY: setup
 setup: $(STAMP) ## Install everything, including the development tools
-	@$(INSTALL_SERVERS) postgres redis-server etcd
+	@$(INSTALL_SERVERS) postgres redis-server
 
 .PHONY: fmt
 fmt: $(STAMP) ## Format the code and sort its imports
@@ -374,7 +374,6 @@ $(CLI): $(UV) requirements/tools.txt requirements/build.txt $(SERVERS) $(PROJECT
 $(STAMP): $(CLI) requirements/dev.txt
 	@echo "Installing the development tools into $(VENV)." >&2
 	@$(INSTALL) --python $(VENV) -r requirements/dev.txt
-	@$(INSTALL_SERVERS) etcd
 	@touch $@
 
 $(DOCS_TOOLS): $(CLI) requirements/docs.txt

@@ -153,7 +153,6 @@ LONGEST_FIRST = (
     "tests/releases/",
     "tests/integration/handlers/",
     "tests/integration/local/test_platform_cli.py",
-    "tests/conformance/test_lease_store.py",
     "tests/simulation/",
     "tests/unit/order/test_admin_actions_model_check.py",
     "tests/unit/saga/test_model_checking.py",

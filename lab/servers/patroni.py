@@ -148,7 +148,7 @@ def check_patroni_installed() -> None:
             )
 
 
-def etcd_command(program: Path, directory: Path, ports: Sequence[tuple[int, int]], index: int) -> list[str]:
+def _etcd_command(program: Path, directory: Path, ports: Sequence[tuple[int, int]], index: int) -> list[str]:
     """Build the command line of one etcd member. `ports` holds the client port and the peer port of every member."""
     peers = ",".join(f"etcd-{number}=http://{HOST}:{peer}" for number, (_, peer) in enumerate(ports, 1))
     name, (client_url, peer_url) = f"etcd-{index + 1}", (f"http://{HOST}:{port}" for port in ports[index])
@@ -167,7 +167,7 @@ def etcd_command(program: Path, directory: Path, ports: Sequence[tuple[int, int]
 
 def _etcd_spec(home: PlatformHomeDirectory, nodes: Sequence[ClusterNodePorts], index: int) -> SupervisedProcessSpec:
     name, node = f"etcd-{index + 1}", nodes[index]
-    argv = etcd_command(_find_program("etcd"), home.path, [(item.etcd, item.etcd_peer) for item in nodes], index)
+    argv = _etcd_command(_find_program("etcd"), home.path, [(item.etcd, item.etcd_peer) for item in nodes], index)
 
     async def is_responsive() -> bool:
         return bool(await _get(node.etcd, "/version"))

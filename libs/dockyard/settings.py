@@ -375,11 +375,6 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         le=60,
         description="How long after a replica last renewed its lease other replicas take over its sagas.",
     )
-    lease_store_url: str = Field(
-        default="",
-        pattern=r"^(etcd://[^/]+)?$",
-        description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
-    )
     sagas_in_flight_max: int = Field(
         default=2000,
         ge=1,

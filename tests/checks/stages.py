@@ -55,7 +55,7 @@ def _install_if(requirement: Requirement, target: str) -> str:
 
 
 INSTALL_HELM = f"command -v helm >/dev/null || {_install_if(MICROMAMBA, '.venv/helm/bin/helm')}"
-INSTALL_CLUSTERS = f"make .venv/servers/patroni/bin/patroni && {_install_if(JAVA, 'install-cassandra')}"
+INSTALL_CLUSTERS = f"make install-ha && {_install_if(JAVA, 'install-cassandra')}"
 CHECK_MANIFESTS = (
     f"make .venv/deploy/bin/kubectl && ({INSTALL_HELM})"
     f' && PATH="$PWD/.venv/deploy/bin:$PATH:$PWD/.venv/helm/bin" {PYTEST}'

@@ -1,46 +1,28 @@
-"""Conformance tests for the stores (memory, PostgreSQL, etcd) of the expiring leases that track live replicas."""
+"""Conformance tests for the stores (memory, PostgreSQL) of the expiring leases that track live replicas."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
 from dockyard.clock import SystemClock
-from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
 from dockyard.cluster.lease_store import LEASE_LOST, LeaseStore, Member
 from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.db.database import Database
-from dockyard.errors import InDoubtError, UnavailableError
-from dockyard_cli.local.ports import free_port
-from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
+from dockyard.errors import UnavailableError
 from tests.fakes.lease_store import MemoryLeaseStore
 from tests.waiting import until
 
 MakeDatabase = Callable[..., Awaitable[str]]
-# The shortest TTL that etcd allows.
 TTL_SECONDS = 2.0
 
 
-@pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
-    if find_etcd() is None:
-        pytest.skip("etcd is not installed")
-    with running_etcd(tmp_path_factory.mktemp("etcd")) as running:
-        yield running
-
-
-@pytest_asyncio.fixture(params=["memory", "postgres", "etcd"])
+@pytest_asyncio.fixture(params=["memory", "postgres"])
 async def store(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[LeaseStore]:
     if request.param == "memory":
         yield MemoryLeaseStore(SystemClock(), TTL_SECONDS)
-        return
-    if request.param == "etcd":
-        # A key prefix per test isolates the members of different tests.
-        opened = EtcdLeaseStore(f"{request.getfixturevalue('etcd').url}/{request.node.name}", TTL_SECONDS)
-        yield opened
-        await opened.close()
         return
     database = Database(await make_database("leases", seed_sql=("SELECT 1",)), 2, "test")
     yield PostgresLeaseStore(database, TTL_SECONDS)
@@ -89,36 +71,6 @@ async def test_renewed_lease_outlasts_its_ttl(store: LeaseStore) -> None:
     while clock.monotonic() < started_at + 1.5 * store.ttl_seconds:
         assert [member.token for member in await store.renew(token)] == [token]
         await asyncio.sleep(store.ttl_seconds / 8)
-
-
-async def test_leases_survive_an_etcd_leader_failure(etcd: EtcdCluster) -> None:
-    store = EtcdLeaseStore(f"{etcd.url}/leaderless", 6 * TTL_SECONDS)
-    token = await store.acquire("a")
-    for _ in range(3):
-        leader = etcd.find_leader()
-        assert leader is not None
-        etcd.kill(leader)
-
-        async def can_renew() -> bool:
-            try:
-                return [member.token for member in await store.renew(token)] == [token]
-            except (UnavailableError, InDoubtError) as error:
-                if error.code == LEASE_LOST:
-                    raise
-                return False
-
-        await until(can_renew)
-        etcd.start(leader)
-        etcd.wait_ready()
-    assert await store.acquire("b") > token
-    await store.close()
-
-
-async def test_unreachable_etcd_raises_unavailable() -> None:
-    store = EtcdLeaseStore(f"etcd://127.0.0.1:{free_port()},127.0.0.1:{free_port()}/order", TTL_SECONDS)
-    with pytest.raises(UnavailableError, match="all 2 etcd endpoints failed"):
-        await store.acquire("a")
-    await store.close()
 
 
 async def test_dead_member_is_dropped_after_the_database_clock_is_set_back(make_database: MakeDatabase) -> None:

@@ -3,22 +3,23 @@
 Each drill saturates the machine for minutes, so the stage `drills` runs this file and CI does not.
 """
 
+import os
 import subprocess
 import sys
 
 import pytest
 
 from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.local.server_executables import find_executables
 from lab.drill.cassandra_cluster import check_installed
 from lab.drill.registry import DRILLS
-from tests.etcd_cluster import find_etcd
 
 DRILL_TIMEOUT_SECONDS = 1800
 
 
 @pytest.mark.parametrize("name", sorted(DRILLS))
 def test_drill_passes(name: str) -> None:
-    if name == "failover" and find_etcd() is None:
+    if name == "failover" and not any(find_executables("etcd", os.environ["PATH"])):
         pytest.skip("etcd is not installed: the drill needs it for Patroni")
     if name in {"cassandra", "cap"}:
         try:

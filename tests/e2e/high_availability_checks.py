@@ -14,9 +14,9 @@ from dockyard.clock import SystemClock
 from dockyard_cli import System
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
+from dockyard_cli.local.server_executables import find_executables
 from dockyard_cli.local.service_config import find_free_offset
 from tests.architecture.source_files import ROOT
-from tests.etcd_cluster import find_etcd
 from tests.postgres_servers import server_directory
 from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
@@ -40,7 +40,7 @@ def succeeds(home: Path, command: str) -> str:
     return result.stdout
 
 
-@pytest.mark.skipif(find_etcd() is None, reason="etcd is not installed")
+@pytest.mark.skipif(not any(find_executables("etcd", os.environ["PATH"])), reason="etcd is not installed")
 def test_the_cluster_keeps_its_orders_across_a_crash_of_the_supervisor() -> None:
     up, status = re.findall(r"^dockyard ((?:up|status).*)", (ROOT / "docs/failover.md").read_text(), re.MULTILINE)
 

@@ -1,4 +1,4 @@
-"""In-memory lease store for tests. It passes the same conformance suite as the PostgreSQL and etcd stores."""
+"""In-memory lease store for tests. It passes the same conformance suite as the PostgreSQL store."""
 
 from collections.abc import Sequence
 

@@ -9,5 +9,5 @@ if service.context.membership.is_leader("reminders"):
 ```
 
 Leadership is a hint: two replicas can briefly both have it, and every replica has it in a service without a
-coordinator. The work must therefore be idempotent. The settings `lease_seconds` and `lease_store_url` configure leases.
+coordinator. The work must therefore be idempotent. The setting `lease_seconds` configures leases.
 """

@@ -1,6 +1,6 @@
 """The interface of the store that records the leases and fencing tokens of a service's replicas.
 
-A new implementation must pass `tests/conformance/test_lease_store.py`. See docs/replicas.md.
+Services use PostgreSQL, and the deterministic simulation uses a store in memory. See docs/replicas.md.
 """
 
 from collections.abc import Sequence

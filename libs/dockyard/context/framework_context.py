@@ -1,15 +1,13 @@
 """The framework's view of a running service, with its own connection pools and components."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
 
 from dockyard.clock import Clock
-from dockyard.cluster.etcd_lease_store import EtcdLeaseStore
-from dockyard.cluster.lease_store import LeaseStore
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.context.safeguards import Safeguards
@@ -64,7 +62,10 @@ class FrameworkContext(ServiceContext):
         self.cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
         for pool in (database, self.short_lock_database, self.reserved_database, self.cluster_database):
             lifecycle.exit_stack.push_async_callback(pool.close)
-        leases = _open_lease_store(name, settings, self.cluster_database, lifecycle.exit_stack)
+        get_certificate_store(settings.tls_directory)  # Refuses invalid certificates at startup.
+        # Twice, because a pause can begin when part of the lease has passed.
+        ttl_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
+        leases = PostgresLeaseStore(self.cluster_database, ttl_seconds)
         super().__init__(name, settings, clock, database, ClusterMembership(leases, clock), lifecycle, safeguards)
         self.lifecycle = lifecycle
         self.safeguards = safeguards
@@ -88,15 +89,3 @@ async def open_context(
     lifecycle = Lifecycle()
     async with lifecycle.exit_stack:
         yield FrameworkContext(name, settings, clock, lifecycle, safeguards)
-
-
-def _open_lease_store(name: str, settings: ServiceSettings, database: Database, stack: AsyncExitStack) -> LeaseStore:
-    # Twice, because a pause can begin when part of the lease has passed.
-    ttl_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
-    certificates = get_certificate_store(settings.tls_directory)  # Also refuses invalid certificates at startup.
-    if not settings.lease_store_url:
-        return PostgresLeaseStore(database, ttl_seconds)
-    verify = certificates.for_http_client() if certificates else None
-    store = EtcdLeaseStore(f"{settings.lease_store_url}/{name}", ttl_seconds, verify)
-    stack.push_async_callback(store.close)
-    return store

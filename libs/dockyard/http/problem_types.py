@@ -218,7 +218,6 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "lease-lost": ProblemType(
         "This replica's lease expired, and other replicas are taking over its transactions.", RETRY
     ),
-    "lease-store-unavailable": ProblemType("The store that holds the replicas' leases is unavailable.", RETRY),
     "history-unreadable": ProblemType(
         "This replica cannot read the history of the aggregate or saga. A newer version may have written it.", RETRY
     ),
