@@ -1,7 +1,7 @@
 """The naive checkouts in the admin API. The framework itself covers sagas and choreographies.
 
 A naive checkout has no record at all, so it counts as running while its calls could still be in flight, and then as
-parked. See ADR 15.
+parked. An operator can inspect it, but cannot repair it.
 """
 
 from collections.abc import Collection, Sequence
@@ -10,8 +10,8 @@ from typing import Literal
 
 from sqlalchemy import ColumnElement, false, or_, select
 
-from dockyard import ConflictError, NotFoundError, Transaction, format_error
-from dockyard.admin import DistributedTransactionQuery, DistributedTransactionSummary, OperatorRequest, Timeline
+from dockyard import NotFoundError, format_error
+from dockyard.admin import DistributedTransactionQuery, DistributedTransactionSummary, Timeline
 from order.domain import ABANDONED_AFTER_SECONDS, NAIVE, Order, OrderStatus
 from order.models import OrderRow
 from order.service import orders, service
@@ -47,15 +47,6 @@ class UncoordinatedCheckouts:
             return _summarise_decided(order.id, order, was_confirmed=has_confirmation(await orders.history(order.id)))
         return _summarise_naive(order.id, order.placed_at, order.updated_at) if order.coordination == NAIVE else None
 
-    async def act(self, tx: Transaction, request: OperatorRequest, transaction: DistributedTransactionSummary) -> None:
-        order = await tx.load(Order, transaction.transaction_id)
-        if order.is_decided:
-            raise ConflictError(
-                "the checkout was modified concurrently; check its state again", code="concurrent-update"
-            )
-        _require_closable(request, transaction)
-        order.close_unconfirmed("force-closed", "closed by an operator", tx.now)
-
     async def get_timeline(self, transaction_id: str, *, has_saga: bool) -> Timeline | None:
         order = await _find_order(transaction_id)
         if order is None:
@@ -82,25 +73,6 @@ async def _find_order(order_id: str) -> Order | None:
         return None
 
 
-def _require_closable(request: OperatorRequest, checkout: DistributedTransactionSummary) -> None:
-    """Raise `ConflictError` unless the operator closes a stopped checkout, with evidence that it left nothing."""
-    if request.action_type != "close":
-        raise ConflictError(
-            f"{request.action_type} is not possible because this checkout has no coordinator; close it",
-            code="no-coordinator",
-        )
-    if checkout.status != "parked":
-        raise ConflictError(
-            f"the transaction is still active; it is waiting for {checkout.waits_for}", code="transaction-active"
-        )
-    if not request.evidence:
-        raise ConflictError(
-            "this checkout has no record of its steps; provide evidence that nothing is left to compensate",
-            code="steps-outstanding",
-            details={"outstanding": "any stock deduction, charge or booking of the order"},
-        )
-
-
 def _abandoned_before() -> datetime:
     return service.context.clock.now() - timedelta(seconds=ABANDONED_AFTER_SECONDS)
 
@@ -114,7 +86,7 @@ def _summarise_naive(order_id: str, placed_at: datetime, updated_at: datetime) -
         status=status,
         phase=status,
         reason=NAIVE_ABANDONED if is_abandoned else "",
-        waits_for="an operator" if is_abandoned else "a participant's response",
+        waits_for="nothing" if is_abandoned else "a participant's response",
         started_at=placed_at,
         since=updated_at,
     )

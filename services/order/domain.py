@@ -326,10 +326,7 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
         """
         is_idle = at - self.updated_at > timedelta(seconds=ABANDONED_AFTER_SECONDS)
         if self.coordination == NAIVE and not self.is_decided and is_idle:
-            raise ConflictError(
-                "this naive checkout was abandoned and cannot be cancelled; an operator must run `dockyard tx close`",
-                code="abandoned",
-            )
+            raise ConflictError("this naive checkout was abandoned and cannot be cancelled", code="abandoned")
         if self.status is OrderStatus.CANCELLED or self.cancel_requested:
             return False
         if self.status is OrderStatus.SHIPPED:

@@ -57,7 +57,7 @@ def _order_progress(order: Order, events: Sequence[RecordedEvent], now: datetime
         return _Progress("completed" if has_confirmation(events) else failed)
     if now - order.updated_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):
         return _Progress("running", "a participant's response", order.updated_at)
-    return _Progress("parked", f"an operator: {NAIVE_ABANDONED}", order.updated_at)
+    return _Progress("parked", f"nothing: {NAIVE_ABANDONED}", order.updated_at)
 
 
 def _describe(event: object) -> str:

@@ -18,7 +18,7 @@ FIX_CARD = (422, "Correct the card token, then send the request again.")
 # Orders
 document_error(
     "abandoned",
-    "The order's checkout stopped without completing or being compensated. Contact an operator.",
+    "The order's checkout stopped without completing or being compensated, and will not resume.",
     ConflictError,
 )
 document_error("already-rejected", "The order was rejected, so there is nothing to cancel.", ConflictError)

@@ -107,11 +107,12 @@ class ChoreographySource:
         tracker = self._trackers.get(timeline.kind)
         return credit_reactions(tracker.choreography, timeline, trails) if tracker and timeline.steps else timeline
 
+    async def is_tracked(self, tx: Transaction) -> bool:
+        """Return whether `tx.id` names a tracked choreography."""
+        return bool(await tx.connection.execute(SELECT_ONE, {"id": tx.id}))
+
     async def act(self, tx: Transaction, request: OperatorRequest, transaction: DistributedTransactionSummary) -> None:
         """Apply an operator's action. Raises `ConflictError` if the current state does not allow it."""
-        if not await tx.connection.execute(SELECT_ONE, {"id": tx.id}) and self._own:
-            await self._own.act(tx, request, transaction)
-            return
         if (tracker := self._trackers.get(transaction.kind)) is None:
             raise UnavailableError(f"this replica does not declare the choreography {transaction.kind}")
         row = await lock(tx.connection, tracker.kind, tx.id)

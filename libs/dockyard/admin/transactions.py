@@ -405,9 +405,13 @@ class DistributedTransactionAdmin:
     async def _apply_to_other(
         self, tx: Transaction, request: OperatorRequest, target: DistributedTransactionSummary
     ) -> _Applied:
-        assert self._source is not None
         if target.status == ENDED:
             raise ConflictError(f"the transaction has ended: {target.reason}", code="already-ended")
+        if not isinstance(self._source, ChoreographySource) or not await self._source.is_tracked(tx):
+            raise ConflictError(
+                f"{request.action_type} is not possible because the transaction is neither a saga nor a choreography",
+                code="no-coordinator",
+            )
         await self._source.act(tx, request, target)
         checked = self._participants if request.action_type is OperatorActionType.CLOSE else ()
         return _Applied(OUTCOMES[request.action_type], [ExpectedEffect(name, "", is_applied=False) for name in checked])

@@ -8,7 +8,6 @@ from typing import Literal, Protocol
 
 from dockyard.admin.audit_trail import HoldInterval
 from dockyard.execution_mode import ExecutionMode
-from dockyard.transaction import Transaction
 
 DistributedTransactionStatus = Literal["running", "waiting", "compensating", "parked", "ended"]
 """The status of a distributed transaction in the admin API. A parked transaction waits for an operator."""
@@ -346,8 +345,8 @@ class Timeline:
 class DistributedTransactionSource(Protocol):
     """The interface that adds distributed transactions without a saga or a `ChoreographyTracker` to the admin API.
 
-    Pass an implementation to `Service.coordinator`. The framework adds paging, idempotency, the audit log, the check of
-    evidence and the participants' audit trails.
+    Pass an implementation to `Service.coordinator`. The framework adds paging and the participants' audit trails.
+    Operators can inspect such transactions, but cannot act on them.
     """
 
     async def list_page(self, query: DistributedTransactionQuery) -> Sequence[DistributedTransactionSummary]:
@@ -360,17 +359,6 @@ class DistributedTransactionSource(Protocol):
 
     async def get(self, transaction_id: str) -> DistributedTransactionSummary | None:
         """Return a distributed transaction that has no saga, finished or not, or None if it is unknown."""
-        ...
-
-    async def act(self, tx: Transaction, request: OperatorRequest, transaction: DistributedTransactionSummary) -> None:
-        """Apply an operator's action to an unfinished distributed transaction that `get` has just returned.
-
-        Closing must end the transaction as failed. It is rolled back if a participant still has an effect of the
-        transaction, unless the operator forces it.
-
-        Raises:
-            ConflictError: If the transaction's state does not allow the action.
-        """
         ...
 
     async def get_timeline(self, transaction_id: str, *, has_saga: bool) -> Timeline | None:

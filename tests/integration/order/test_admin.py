@@ -229,17 +229,14 @@ async def test_close_loses_to_a_concurrent_event_that_resumes_the_choreography(o
     assert (close.result(), await operator.orders.status(order_id)) == ("concurrent-update", "pending")
 
 
-async def test_naive_checkout_can_only_be_closed_once_it_is_abandoned(operator: Operator) -> None:
+async def test_abandoned_naive_checkout_is_shown_but_cannot_be_repaired(operator: Operator) -> None:
     order_id = await operator.orders.place(NAIVE)
     assert await operator.progress(order_id) == ("running", "a participant's response")
-    assert await operator.act("close", order_id, evidence="ticket 7") == "transaction-active"
 
     operator.let_time_pass()
 
     assert (await operator.progress(order_id))[0] == "parked"
-    assert await operator.act("compensate", order_id) == "no-coordinator"
-    assert await operator.act("close", order_id, evidence="ticket 7") == "closed-rejected"
-    assert await operator.progress(order_id) == ("failed", "")
+    assert await operator.act("close", order_id, evidence="ticket 7") == "no-coordinator"
 
 
 async def test_participants_keep_their_records_of_unfinished_checkouts(operator: Operator) -> None:

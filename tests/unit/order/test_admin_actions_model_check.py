@@ -12,10 +12,9 @@ from typing import Any
 import pytest
 
 from dockyard import ConflictError, Saga
-from dockyard.admin import OperatorRequest
 from dockyard.admin import repair_rules as rules
 from dockyard.admin.saga_timeline import SagaTarget
-from dockyard.admin.types import OperatorActionType
+from dockyard.admin.types import OperatorActionType, OperatorRequest
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.compiler import CompiledSaga

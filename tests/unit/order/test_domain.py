@@ -119,7 +119,7 @@ def test_abandoned_naive_order_rejects_cancel_requests() -> None:
     assert place(coordination="naive").request_cancel("changed my mind", soon)
     assert place().request_cancel("changed my mind", late)
     order = place(coordination="naive")
-    with pytest.raises(ConflictError, match="an operator must run"):
+    with pytest.raises(ConflictError, match="was abandoned"):
         order.request_cancel("changed my mind", late)
     order.confirm(NOON)
     assert order.request_cancel("changed my mind", late)
