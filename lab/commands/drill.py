@@ -12,10 +12,8 @@ from lab.report import PlotOption, Reporter
 
 SUMMARIES = {
     "overload": "Send orders at three times the platform's capacity.",
-    "breaker": "Make the payment provider accept every request and never respond.",
     "retry-storm": "Make every call to the payment provider fail.",
     "metastable": "Send a short load spike of customers that retry.",
-    "noisy-neighbour": "Let one customer send more orders than the platform can handle.",
     "rolling-restart": "Replace every service's process under load.",
     "kill": "Kill each process in turn, with two replicas per service.",
     "freeze": "Freeze the busiest replica of the order service for longer than its lease.",
@@ -23,7 +21,6 @@ SUMMARIES = {
     "database-restart": "Kill the database server repeatedly, and let it restart each time.",
     "failover": "Kill and partition the PostgreSQL primary in turn, and let Patroni promote a standby.",
     "redis-failover": "Kill the Redis primary repeatedly, and let Sentinel promote a replica that lags.",
-    "recovery": "Kill the only order process while thousands of orders are in flight.",
     "cassandra": "Freeze, kill and replace Cassandra nodes while several devices edit each cart.",
     "cap": "Partition the shop, and show what each side still serves.",
 }

@@ -58,9 +58,7 @@ class DrillDefinition:
         comparison: The metric to compare with the control group. A drill without one has no control group.
         disabled_in_control: Per service, the safeguards that the control group lacks
             (see `without_safeguards`).
-        disabled_in_protected: Per service, the safeguards that the protected platform lacks.
         replicas: Processes per service on the protected platform. The control group has one each.
-        environ: Per service, additional settings of the protected platform.
         start_servers: Starts whatever the platform needs in addition to its own processes.
     """
 
@@ -71,19 +69,13 @@ class DrillDefinition:
     budgets: Sequence[MetricLimit] = ()
     comparison: ControlGroupCriterion | None = None
     disabled_in_control: Mapping[str, str] = field(default_factory=dict)
-    disabled_in_protected: Mapping[str, str] = field(default_factory=dict)
     replicas: Mapping[str, int] = field(default_factory=dict)
-    environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     start_servers: StartServersFunction | None = None
 
     def build_options(self, *, protected: bool) -> PlatformOptions:
         """Return the platform startup options for a failure drill, with or without the safeguard under test."""
         if protected:
-            return PlatformOptions(
-                replicas=self.replicas,
-                environ=self.environ,
-                entry_points=without_safeguards(self.disabled_in_protected),
-            )
+            return PlatformOptions(replicas=self.replicas)
         return PlatformOptions(entry_points=without_safeguards(self.disabled_in_control))
 
     def run(self, seconds: float, *, protected: bool, audit: bool = True) -> DrillResult:

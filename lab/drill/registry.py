@@ -4,10 +4,8 @@ from collections.abc import Mapping
 
 from lab.drill.cap_partition import CAP_DRILL
 from lab.drill.cassandra_failures import CASSANDRA_DRILL
-from lab.drill.crash_recovery import RECOVERY_DRILL
 from lab.drill.definition import DrillDefinition
 from lab.drill.metastable_failure import METASTABLE_DRILL
-from lab.drill.noisy_neighbour import NOISY_NEIGHBOUR_DRILL
 from lab.drill.overload import OVERLOAD_DRILL
 from lab.drill.postgres_failover import FAILOVER_DRILL
 from lab.drill.process_failures import (
@@ -17,17 +15,15 @@ from lab.drill.process_failures import (
     PARTITION_DRILL,
     REDIS_FAILOVER_DRILL,
 )
-from lab.drill.provider_failures import BREAKER_DRILL, RETRY_STORM_DRILL
+from lab.drill.retry_storm import RETRY_STORM_DRILL
 from lab.drill.rolling_restart import ROLLING_RESTART_DRILL
 
 DRILLS: Mapping[str, DrillDefinition] = {
     drill.name: drill
     for drill in (
         OVERLOAD_DRILL,
-        BREAKER_DRILL,
         RETRY_STORM_DRILL,
         METASTABLE_DRILL,
-        NOISY_NEIGHBOUR_DRILL,
         ROLLING_RESTART_DRILL,
         KILL_DRILL,
         FREEZE_DRILL,
@@ -35,7 +31,6 @@ DRILLS: Mapping[str, DrillDefinition] = {
         DATABASE_RESTART_DRILL,
         FAILOVER_DRILL,
         REDIS_FAILOVER_DRILL,
-        RECOVERY_DRILL,
         CASSANDRA_DRILL,
         CAP_DRILL,
     )

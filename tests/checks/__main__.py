@@ -27,7 +27,7 @@ def create_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m tests.checks",
         description=__doc__,
-        epilog="Arguments after `--` go to the command of a single stage, as in `drills -- -k breaker`.",
+        epilog="Arguments after `--` go to the command of a single stage, as in `drills -- -k overload`.",
     )
     parser.add_argument("stages", nargs="*", metavar="STAGE", help="run only these stages")
     parser.add_argument("--ci", action="store_true", help="run the stages of .ci/run, with a fixed seed")

@@ -55,5 +55,5 @@ def test_the_command_line_has_every_drill() -> None:
 
 @pytest.mark.parametrize("name", DRILLS)
 def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
-    for names in (*DRILLS[name].disabled_in_control.values(), *DRILLS[name].disabled_in_protected.values()):
+    for names in DRILLS[name].disabled_in_control.values():
         assert set(names.split(",")) <= NULL_OBJECTS.keys()

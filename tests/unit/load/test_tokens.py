@@ -14,7 +14,6 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.remote_deployment import RemoteDeployment
 from lab.drill.failover_load_client import FailoverLoadClient
 from lab.load.closed_loop import LoadResults, open_http_clients, run_closed_loop
-from lab.load.load_subprocess import run_in_subprocess
 from lab.load.open_loop import OpenLoopLoadGenerator
 from lab.load.order_generator import GeneratedOrder, generate_orders
 from lab.load.tokens import sign_tokens
@@ -64,17 +63,6 @@ async def test_first_refused_token_ends_the_run(
     assert raised.group_contains(error, match=f"HTTP {status}.*wrong key")
     (request,) = requests
     assert f"Authorization: Bearer {TOKEN}\r\n".encode() in request
-
-
-async def be_refused() -> None:
-    raise UnauthenticatedError("wrong key")
-
-
-async def test_refusal_in_the_load_subprocess_ends_the_run() -> None:
-    with pytest.raises(ExceptionGroup) as raised:
-        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), run_in_subprocess(be_refused):
-            await asyncio.Event().wait()
-    assert raised.group_contains(UnauthenticatedError, match="wrong key")
 
 
 def test_each_customer_has_its_own_token_without_scopes(monkeypatch: pytest.MonkeyPatch) -> None:

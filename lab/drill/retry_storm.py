@@ -1,0 +1,87 @@
+"""The retry storm drill, in which a stub replaces the payment provider, fails every request and counts them."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+
+from aiohttp import web
+
+from lab.drill.definition import DrillDefinition
+from lab.drill.environment import DrillEnvironment
+from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
+from lab.load.open_loop import (
+    ClientRetryProfile,
+    RequestOutcome,
+    RequestSample,
+)
+from lab.runner import LocalRunner
+
+PROVIDER_SERVICE = "psp"
+LOAD_FACTOR = 0.3
+# Customers leave after a second, and their orders continue.
+CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=1)
+REQUESTS_METRIC = "requests to the provider"
+# Rejected orders count too: they are demand that the provider would otherwise see.
+AMPLIFICATION_METRIC = "provider requests per order sent"
+
+
+class StubPaymentProvider:
+    """A fake payment provider that counts its requests and responds to each with 503."""
+
+    def __init__(self) -> None:
+        self.request_count = 0
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        self.request_count += 1
+        return web.json_response({"status": 503, "detail": "simulated provider outage"}, status=503)
+
+
+@asynccontextmanager
+async def replace_provider(env: LocalRunner) -> AsyncIterator[StubPaymentProvider]:
+    """Replace the payment provider with a stub inside the `async with` block, then restart the real one."""
+    await asyncio.to_thread(env.platform.stop, PROVIDER_SERVICE)
+    provider = StubPaymentProvider()
+    runner = web.ServerRunner(web.Server(provider.handle), shutdown_timeout=1.0)
+    try:
+        await runner.setup()
+        await web.TCPSite(runner, *env.addresses[PROVIDER_SERVICE]).start()
+        yield provider
+    finally:
+        await runner.cleanup()
+        await asyncio.to_thread(env.platform.restart, PROVIDER_SERVICE)
+
+
+async def run_retry_storm(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillResult:
+    """Run the retry storm drill, in which every call to the provider fails and is retried.
+
+    The breaker's window starts with 100 successes, so it opens when 50 customers have failed. Until then each of their
+    sagas makes about six requests, and afterwards the breaker admits one a second. The first burst is thus some 300
+    requests, so a run that sends fewer orders than that misses the budget.
+    """
+    capacity = await env.measure_capacity()
+    generator = env.create_load_generator(profile=CLIENT_PROFILE)
+    env.on_progress(f"every payment fails for {seconds:.0f} s; sending {LOAD_FACTOR * capacity:.0f} orders/s")
+    async with replace_provider(env) as provider:
+        samples = await generator.run(LOAD_FACTOR * capacity, seconds)
+        request_count = provider.request_count
+    generator.close()
+    metrics = {
+        "orders accepted": _count_accepted(samples),
+        REQUESTS_METRIC: request_count,
+        AMPLIFICATION_METRIC: round(request_count / max(len(samples), 1), 2),
+    }
+    return build_open_loop_result(protected, metrics, samples)
+
+
+def _count_accepted(samples: Sequence[RequestSample]) -> int:
+    return sum(sample.outcome in {RequestOutcome.FINISHED, RequestOutcome.PENDING} for sample in samples)
+
+
+RETRY_STORM_DRILL = DrillDefinition(
+    "retry-storm",
+    "When every call to the provider fails, retries add little to its load.",
+    run_retry_storm,
+    budgets=[MetricLimit(AMPLIFICATION_METRIC, at_most=1.15)],
+    comparison=ControlGroupCriterion(AMPLIFICATION_METRIC),
+    disabled_in_control={"payment": "breaker,retry-budget"},
+)
