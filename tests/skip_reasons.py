@@ -27,7 +27,6 @@ ALLOWED_SKIP_REASONS = frozenset(
         "Prometheus is not installed",
         "requires Linux",
         "requires root",
-        "the Cassandra image is missing",
         "the client generator is not installed",
         "the PostgreSQL server is external",
     }

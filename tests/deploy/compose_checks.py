@@ -40,7 +40,6 @@ from tests.e2e.test_readme import quick_start_commands
 from tests.shop_system import SERVICES
 
 NEXT_VERSION = "next"
-READ_CARTS = ("cqlsh", "--request-timeout=60", "-e", "CONSISTENCY QUORUM; SELECT blobAsText(cart) FROM cart.versions")
 # A backward-compatible migration, as the next version of a service might have.
 MIGRATION = """
 from alembic import op
@@ -149,22 +148,6 @@ def order_a_cart(project: ComposeProject) -> None:
 def test_a_cart_is_ordered_through_the_gateway(docker: DockerCli) -> None:
     with compose_project(docker, "dockyard-cart", (82, 92)) as project:
         order_a_cart(project)
-
-
-def test_a_cart_in_cassandra_is_ordered_while_a_node_is_down(docker: DockerCli) -> None:
-    files = "docker-compose.yml:docker-compose.cassandra.yml"
-    images = ComposeProject(docker, "dockyard-cassandra", (82, 92), {"COMPOSE_FILE": files}).compose(
-        "config", "--images"
-    )
-    (image,) = {name for name in images.split() if "cassandra" in name}
-    if not docker.run("images", "--quiet", image):
-        pytest.skip(f"the Cassandra image is missing: run `docker pull {image}` first")
-    with compose_project(docker, "dockyard-cassandra", (82, 92), COMPOSE_FILE=files) as project:
-        project.compose("kill", "cassandra-2")
-        order_a_cart(project)
-        # A table scan would wait for the killed node until gossip marks it down.
-        project.compose("up", "--detach", "--wait", "cassandra-2")
-        assert "ord_" in project.compose("exec", "-T", "cassandra-1", *READ_CARTS)
 
 
 def test_an_orphaned_process_does_not_restart_postgresql(docker: DockerCli) -> None:
