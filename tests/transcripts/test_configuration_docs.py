@@ -36,8 +36,10 @@ SECTIONS = {
     "transaction_history_retention_days": "Coordinators and participants",
     "lease_seconds": "Coordinators",
     "hold_timeout_seconds": "Participants",
-    "breakpoint_seconds": "Development and tests",
+    "breakpoint_seconds": "Development",
 }
+# Only tests set these, so the page omits them.
+TEST_SETTINGS = {"batch_response_timeout_seconds", "failpoint", "group_commit_timeout_seconds"}
 
 
 def render_tables() -> str:
@@ -65,7 +67,7 @@ def _added_fields(settings: type[Settings]) -> Mapping[str, FieldInfo]:
 
 
 def _table(title: str, fields: Mapping[str, FieldInfo]) -> str:
-    rows = (_row(name, field) for name, field in fields.items())
+    rows = (_row(name, field) for name, field in fields.items() if name not in TEST_SETTINGS)
     return "\n".join([f"\n### {title}\n", "| Setting | Description |", "|---|---|", *rows, ""])
 
 

@@ -258,7 +258,7 @@ class _StepRecords:
         if action is None and undo.mode is ExecutionMode.PREPARE and not self.action.is_external:
             # A rollback also removes the action's record, so it looks the same as if nothing had been prepared.
             return TrailOutcome.UNKNOWN, f"{self.step} rolled back, if it was prepared"
-        return TrailOutcome.NO_EFFECT, self.labels.nothing_to_undo or f"nothing to undo for {self.step}"
+        return TrailOutcome.NO_EFFECT, f"nothing to undo for {self.step}"
 
     def _describe_result(self, payload: bytes) -> str:
         contract = self.action.action

@@ -140,8 +140,6 @@ class ActionLabels:
         cancelled: A hold was cancelled.
         while_held: The period between the try phase and its confirm or cancel. Defaults to `held`.
         while_prepared: The period between a prepare and its commit or rollback.
-        nothing_to_undo: An action that had not taken effect was compensated or cancelled. Defaults to
-            "nothing to undo for <step>".
     """
 
     done: str
@@ -152,4 +150,3 @@ class ActionLabels:
     cancelled: str = "hold cancelled"
     while_held: str = ""
     while_prepared: str = "rows locked by a prepared transaction"
-    nothing_to_undo: str = ""

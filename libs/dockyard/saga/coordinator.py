@@ -99,7 +99,6 @@ class Coordinator:
         key: str | EllipsisType | None = ...,
         fingerprint: object = None,
         wait_seconds: float = 5.0,
-        id_prefix: str = "saga",
         business_key: str = "",
     ) -> SagaStatus:
         """Start a saga once for each idempotency key, wait for it as `wait` does, and return its status.
@@ -116,7 +115,6 @@ class Coordinator:
             fingerprint: The content that must be equal in requests with one key, as for a command. Defaults to the
                 input.
             wait_seconds: How long to wait for the saga. Defaults to 5. With 0, this returns once the saga is stored.
-            id_prefix: The start of the saga's id, which is `status.saga_id`. Defaults to `saga`.
             business_key: What the saga is about. See `start`. It is not the idempotency key.
 
         Raises:
@@ -130,7 +128,7 @@ class Coordinator:
         if key is ... and current_request().has_idempotency_key:
             raise TypeError("this route declares `IdempotencyKey`: pass `key=key` to `sagas.run`, or else `key=None`")
         runtime = self._running().runtime
-        saga_id = runtime.context.ids.new(id_prefix)
+        saga_id = runtime.context.ids.new("saga")
         new = NewSaga.of(self._find(saga, saga_id), saga_id, saga_input, business_key)
         return await runtime.run(new, None if key is ... else key, fingerprint, wait_seconds)
 

@@ -237,7 +237,6 @@ class Service(Generic[S]):
         *,
         labels: ActionLabels | None = None,
         timeout_seconds: float | None = None,
-        hook_timeout_seconds: float | None = None,
         group_commit: bool = False,
         concurrent_attempts: bool = False,
         key_lifetime: timedelta | None = KEY_LIFETIME,
@@ -253,7 +252,6 @@ class Service(Generic[S]):
             labels: The descriptions in audit trails and timelines. By default they are built from the action's name.
             timeout_seconds: The deadline of one invocation of a function, which `http_client` obeys. Defaults to the
                 contract's, or to 8.
-            hook_timeout_seconds: The timeout of the `before` and `after` hooks. See `timeout_seconds` in `action`.
             group_commit: Let the hooks of several calls share transactions. See `action`.
             concurrent_attempts: Repeat a call at once after a crash, or if another replica is slow. Pass True only if
                 the outside system recognises a repeated request even while it is still working on the first one.
@@ -267,7 +265,7 @@ class Service(Generic[S]):
         Raises:
             ValueError: If the action belongs to another service, or is already implemented.
         """
-        options = HandlerOptions(hook_timeout_seconds, group_commit)
+        options = HandlerOptions(group_commit=group_commit)
         return lambda function: self.registry.add_action(
             ExternalActionHandler(
                 lambda: self.registry.context,

@@ -22,7 +22,7 @@ MUTANTS = (
     Mutant(
         "a timeline reports a refund that did not happen",
         "libs/dockyard/admin/audit_trail.py",
-        'self.labels.nothing_to_undo or f"nothing to undo for {self.step}"',
+        'f"nothing to undo for {self.step}"',
         "self.labels.compensated",
         (
             "tests/integration/coordination/test_contract.py::test_choreography_that_times_out_before_payment_reports_no_refund",
