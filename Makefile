@@ -116,18 +116,6 @@ install: $(CLI) ## Install the services and the dockyard command into .venv, wit
 demo: $(CLI) ## Start the platform, place 500 orders, kill two services, run the audit
 	$(BIN)/dockyard demo $(ARGS)
 
-.PHONY: up
-up: $(CLI) ## Start the platform in the background
-	$(BIN)/dockyard up --detach $(ARGS)
-
-.PHONY: down
-down: $(CLI) ## Stop the platform
-	$(BIN)/dockyard down $(ARGS)
-
-.PHONY: dev
-dev: $(CLI) ## Run the platform in the foreground, and restart a service when its files change
-	$(BIN)/dockyard dev $(ARGS)
-
 .PHONY: setup
 setup: $(STAMP) ## Install everything, including the development tools
 	@$(INSTALL_SERVERS) postgres redis-server
@@ -150,10 +138,6 @@ test: $(STAMP) ## Run the unit tests, and a test of each guarantee and pattern o
 .PHONY: docs
 docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check its links
 	$(BIN)/python -m docs.builder
-
-.PHONY: bench
-bench: $(CLI) ## Measure finished orders per second, latency and CPU per order
-	$(BIN)/dockyard bench $(ARGS)
 
 .PHONY: costs
 costs: $(CLI) ## Count the statements, commits, tasks and calls of a saga and an order, and compare them with the accepted figures

@@ -62,7 +62,9 @@ def project_requirements(*extras: str) -> list[Requirement]:
 
 
 def make_targets() -> set[str]:
-    return set(re.findall(r"^([a-z][a-z0-9-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    """Return the targets of this repository and of a generated project, which the guides also describe."""
+    files = (ROOT / "Makefile", ROOT / "libs/dockyard_cli/generator/templates/project/Makefile.jinja")
+    return {name for path in files for name in re.findall(r"^([a-z][a-z0-9-]*):", path.read_text(), re.MULTILINE)}
 
 
 @pytest.mark.parametrize(

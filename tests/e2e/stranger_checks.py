@@ -84,7 +84,7 @@ def stranger() -> Iterator[Stranger]:
     with server_directory() as home:
         stranger = Stranger(home)
         yield stranger
-        stranger.paste("make down")
+        stranger.paste(".venv/bin/dockyard down")
 
 
 def test_the_demo_and_the_tests_pass(stranger: Stranger) -> None:
