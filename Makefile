@@ -95,7 +95,9 @@ ACCEPTED := proto/accepted.binpb
 
 # A virtual environment's scripts contain its absolute path, so recreate it if the checkout was moved or copied.
 IS_HERE := grep -qF '$(CURDIR)/$(VENV)/' $(BIN)/pip 2>/dev/null
-$(shell $(IS_HERE) || rm -f $(UV))
+ifneq ($(shell $(IS_HERE) && echo yes),yes)
+.PHONY: $(UV)
+endif
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
