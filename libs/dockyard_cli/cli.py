@@ -9,10 +9,9 @@ import gc
 import re
 import shutil
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from importlib.metadata import version
-from itertools import groupby
 from typing import Annotated, Any
 
 import typer
@@ -62,11 +61,10 @@ class SubcommandHelpGroup(TyperGroup):
         super().format_help(ctx, formatter)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """Write the plain-text list of commands, in which Typer would omit the headings and truncate the summaries."""
+        """Write the plain-text list of commands, in which Typer would truncate the summaries."""
         shown = (command for command in self.commands.values() if not command.hidden)
-        for heading, commands in groupby(shown, lambda command: getattr(command, "rich_help_panel", None)):
-            with formatter.section(heading or "Commands"):
-                formatter.write_dl([(item.name, _unwrap(item.help).partition("\n")[0]) for item in commands])
+        with formatter.section("Commands"):
+            formatter.write_dl([(command.name, _unwrap(command.help).partition("\n")[0]) for command in shown])
 
 
 def _prepare_help(command: TyperCommand | TyperGroup, ctx: Any) -> None:
@@ -85,17 +83,16 @@ def _unwrap(docstring: str | None) -> str:
 
 
 class LazyGroup(SubcommandHelpGroup):
-    """A group whose commands come from a table, by heading of its help.
+    """A group whose commands come from a table.
 
     It holds placeholders, which are enough for its help and for shell completion, until a command is invoked.
     """
 
-    def __init__(self, table: Mapping[str, Sequence[CliCommand]], **options: Any) -> None:
+    def __init__(self, entries: Sequence[CliCommand], **options: Any) -> None:
         super().__init__(**options)
-        self._entries = {entry.name: entry for entries in table.values() for entry in entries}
-        for heading, entries in table.items():
-            for entry in entries:
-                self.add_command(TyperCommand(entry.name, help=entry.summary, rich_help_panel=heading))
+        self._entries = {entry.name: entry for entry in entries}
+        for entry in entries:
+            self.add_command(TyperCommand(entry.name, help=entry.summary))
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
         name, _, remaining = super().resolve_command(ctx, args)
@@ -112,7 +109,7 @@ class LazyGroup(SubcommandHelpGroup):
 def _load(entry: CliCommand) -> Any:
     """Import the module of a table entry, and return its Click command or group."""
     if entry.subcommands:
-        return LazyGroup({"Commands": entry.subcommands}, name=entry.name, help=entry.summary, no_args_is_help=True)
+        return LazyGroup(entry.subcommands, name=entry.name, help=entry.summary, no_args_is_help=True)
     app = typer.Typer()
     import_module(entry.module).register(app)
     _set_help_classes(app)
@@ -140,12 +137,20 @@ def create_app() -> typer.Typer:
 
     class RootGroup(LazyGroup):
         def __init__(self, **options: Any) -> None:
-            super().__init__(table, **options)
+            super().__init__([entry for entries in table.values() for entry in entries], **options)
+            self.rich_markup_mode = None  # Rich would not call `format_commands`.
+
+        def format_commands(self, ctx: Any, formatter: Any) -> None:
+            """Write one row of command names for each heading, so that the help fits one screen."""
+            rows = [(heading, ", ".join(entry.name for entry in entries)) for heading, entries in table.items()]
+            with formatter.section("Commands"):
+                formatter.write_dl(rows)
 
     app = typer.Typer(
         name="dockyard",
         cls=RootGroup,
         help=plugin.description or DESCRIPTION,
+        epilog="Run `dockyard COMMAND --help` to see what a command does.",
         no_args_is_help=True,
         pretty_exceptions_enable=False,
     )

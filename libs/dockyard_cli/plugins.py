@@ -17,7 +17,7 @@ class CliCommand:
     Attributes:
         name: The command's name.
         module: A module whose function `register(app)` adds a command or a group with this name to a Typer application.
-        summary: The command's line in `dockyard --help`.
+        summary: The command's description in shell completion, or a subcommand's line in the help of its group.
         subcommands: Replaces `module` for a group whose commands are in different modules.
     """
 

@@ -122,12 +122,13 @@ def test_help_shows_no_type_for_flags(
     assert "<bool>" not in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("columns", ["60", "120"])
-def test_help_groups_every_command_by_purpose(
+@pytest.mark.parametrize("columns", ["80", "120"])
+def test_help_groups_the_commands_by_purpose_on_one_screen(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], columns: str
 ) -> None:
     monkeypatch.setenv("COLUMNS", columns)
     create_app()(["--help"], standalone_mode=False)
     output = capsys.readouterr().out
     assert re.search(".*".join(BUILTIN_COMMANDS), output, re.DOTALL), output
-    assert re.search(rf"{next(iter(BUILTIN_COMMANDS))}\W+up ", output), output
+    assert re.search(rf"{next(iter(BUILTIN_COMMANDS))}\W+up, ", output), output
+    assert len(output.splitlines()) <= 24, output
