@@ -18,8 +18,7 @@ from dockyard_cli.api_client import ApiResponseError
 from dockyard_cli.console.links import jaeger_link
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.polling import wait_until
-from dockyard_cli.local.process_specs import traces_endpoint
-from dockyard_cli.local.state import load
+from dockyard_cli.local.state import load, traces_endpoint
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, format_timestamp, print_result
 from dockyard_cli.tables import PlainTextLine
 from dockyard_cli.timelines import render_wait

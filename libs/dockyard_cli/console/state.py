@@ -28,7 +28,7 @@ from dockyard_cli.console.monitor import Monitor
 from dockyard_cli.console.replicas import ReplicaFinder
 from dockyard_cli.console.settings import ConsoleSettings
 from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.local.process_specs import traces_endpoint
+from dockyard_cli.local.state import traces_endpoint
 from dockyard_cli.remote_deployment import PlatformEndpoints
 from dockyard_cli.system import FILE_ENV, FILE_NAME, System
 from dockyard_cli.traces.store import SpanStore

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from dockyard.clock import Clock, random_fraction
+from dockyard.clock import Clock, raise_if_cancelled, random_fraction
 from dockyard.process.liveness import identify_process, is_stopped
 from dockyard.process.restart_policy import RestartPolicy
 from dockyard.telemetry.logs import get_logger
@@ -268,6 +268,7 @@ class RestartingProcessMonitor:
         deadline = self._clock.monotonic() + timeout_seconds
         while process.poll() is None:
             if await self._spec.readiness_probe(process):
+                raise_if_cancelled()  # The probe's client library may have swallowed a cancellation.
                 return True
             if self._clock.monotonic() > deadline:
                 log.error("killing child process after readiness timeout", extra={"child_process": self.name})

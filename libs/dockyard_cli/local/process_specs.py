@@ -1,11 +1,8 @@
 """Definitions of how the supervisor starts, probes and stops PostgreSQL, Redis, tracing, the console and services."""
 
-import asyncio
-import contextlib
 import os
 import secrets
 import signal
-import struct
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -14,7 +11,7 @@ from pathlib import Path
 from dockyard.network.urls import no_proxy_with_loopback
 from dockyard_cli.credentials import TOKEN_ENV
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local import postgres, redis, redis_users
+from dockyard_cli.local import postgres, probes, redis, redis_users
 from dockyard_cli.local.child_process import ChildProcessSpec, check_reachable, server_user, start_child
 from dockyard_cli.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV, PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -28,18 +25,11 @@ POSTGRES_PORT = 8110
 REDIS_PORT = 8111
 TRACES_PORT = 8112
 CONSOLE_PORT = 8100
-PROBE_TIMEOUT_SECONDS = 2.0
-HTTP_OK = b"HTTP/1.1 200 "
 # A service process has up to 16 pooled connections (8 main, 4 short-lock, 2 reserved, 2 cluster), and opens occasional
 # ones for rebuilds and admin actions.
 CONNECTIONS_PER_PROCESS = 18
 # The WAL can reach about twice max_wal_size, or 4 GB, and a slow machine replays 10 MB per second.
 RECOVERY_TIMEOUT_SECONDS = 400.0
-# PostgreSQL responds to an SSLRequest before authentication, so it works as a liveness probe.
-POSTGRES_SSL_REQUEST, POSTGRES_SSL_RESPONSES = struct.pack("!ii", 8, 80877103), (b"S", b"N")
-# The HTTP/2 connection preface with an empty SETTINGS frame (RFC 9113 §3.4), and the offset of the frame type in the
-# response, which must be SETTINGS too.
-HTTP2_PREFACE, HTTP2_FRAME_TYPE_AT = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0)), 3
 # In a rolling restart, the old process keeps serving for the shutdown delay. It then has the drain time to finish its
 # requests in flight.
 SHUTDOWN_DELAY_SECONDS = 4.0
@@ -114,15 +104,12 @@ def postgres_spec(
     async def is_ready(process: Process) -> bool:
         return postgres.accepts_connections(config.data, process.pid)
 
-    async def is_responsive() -> bool:
-        return (await _probe(config.port, POSTGRES_SSL_REQUEST)).startswith(POSTGRES_SSL_RESPONSES)
-
     return SupervisedProcessSpec(
         name="postgres",
         log=config.log,
         spawn=lambda: postgres.spawn_postgres(binaries, config),
         readiness_probe=is_ready,
-        liveness_probe=is_responsive,
+        liveness_probe=lambda: probes.postgres_responds(config.admin_url),
         sleeps_when_idle=True,
         # After a crash, PostgreSQL replays its WAL first. Killing it would only restart the replay.
         ready_timeout_seconds=RECOVERY_TIMEOUT_SECONDS,
@@ -139,40 +126,29 @@ def redis_spec(home: PlatformHomeDirectory, config: redis.RedisConfig) -> Superv
     """
     program = redis.find_redis(os.environ.get("PATH", ""))
 
-    async def is_responsive() -> bool:
-        return (await _probe(config.port, f"AUTH {config.password}\r\n".encode())).startswith(b"+OK")
-
     return SupervisedProcessSpec(
         name="redis",
         log=config.log,
         spawn=lambda: redis.spawn_redis(program, config, redis_users.load_definitions(home)),
-        readiness_probe=lambda _: is_responsive(),
-        liveness_probe=is_responsive,
+        readiness_probe=lambda _: probes.redis_responds(config.url),
+        liveness_probe=lambda: probes.redis_responds(config.url),
         stop_signals=((signal.SIGTERM, redis.STOP_TIMEOUT_SECONDS),),
+        ready_poll_seconds=0.05,
     )
-
-
-def traces_endpoint(persistent: PersistentPortsAndSecrets) -> str:
-    """Return the URL of the local OTLP receiver, to which the services export their spans."""
-    return f"http://{HOST}:{persistent.traces_port}"
 
 
 def traces_spec(home: PlatformHomeDirectory, port: int) -> SupervisedProcessSpec:
     """Return the supervisor's instructions for starting, probing and stopping the local OTLP trace receiver."""
     module = ["dockyard_cli.traces.otlp_receiver", str(home.path), str(port)]
 
-    async def is_responsive() -> bool:
-        response = await _probe(port, HTTP2_PREFACE)
-        return response[HTTP2_FRAME_TYPE_AT : HTTP2_FRAME_TYPE_AT + 1] == HTTP2_PREFACE[-6:-5]
-
     return SupervisedProcessSpec(
         name="traces",
         log=home.log("traces"),
         spawn=lambda: _start_module(home, "traces", module, inherited_environ(os.environ)),
-        readiness_probe=lambda _: is_responsive(),
-        liveness_probe=is_responsive,
+        readiness_probe=lambda _: probes.grpc_responds(port),
+        liveness_probe=lambda: probes.grpc_responds(port),
         stop_signals=((signal.SIGTERM, TRACES_STOP_TIMEOUT_SECONDS),),
-        ready_poll_seconds=0.05,
+        ready_poll_seconds=0.1,
     )
 
 
@@ -188,10 +164,10 @@ def console_spec(
         spawn=lambda: _start_module(
             home, "console", module, inherited_environ(os.environ) | environ, fork=should_fork()
         ),
-        readiness_probe=lambda _: _is_healthy(port),
-        liveness_probe=lambda: _is_healthy(port),
+        readiness_probe=lambda _: probes.is_healthy(port),
+        liveness_probe=lambda: probes.is_healthy(port),
         stop_signals=((signal.SIGTERM, CONSOLE_STOP_TIMEOUT_SECONDS),),
-        ready_poll_seconds=0.05,
+        ready_poll_seconds=0.1,
     )
 
 
@@ -228,24 +204,19 @@ def service_spec(
         variables = rolling_environ | dict(service.environ) | inherited_environ(os.environ) | dict(environ())
         return _start_module(home, name, module, variables, fork=can_fork and should_fork())
 
-    async def is_ready(process: Process) -> bool:
-        # Check the pid, because the old process listens on the same port during a rolling restart.
-        response = await _probe(service.http_port, _http_get_bytes("/readyz"), read_all=True)
-        return response.startswith(HTTP_OK) and b'"pid":%d,' % process.pid in response
-
     return SupervisedProcessSpec(
         name=name,
         log=home.log(name),
         spawn=spawn,
-        readiness_probe=is_ready,
-        liveness_probe=lambda: _is_healthy(service.http_port),
+        readiness_probe=lambda process: probes.is_ready(service.http_port, process.pid),
+        liveness_probe=lambda: probes.is_healthy(service.http_port),
         stop_signals=((signal.SIGINT, stop_seconds),),
         drain_signals=((signal.SIGTERM, delay_seconds + stop_seconds),),
         ready_timeout_seconds=READY_TIMEOUT_SECONDS
         * max(1.0, len(options.process_names) / PROCESSES_PER_READY_TIMEOUT),
         retries_failed_start=not options.development,
         # The services spend their start on imports. Polling more often would only compete with them for CPU.
-        ready_poll_seconds=0.05,
+        ready_poll_seconds=0.1,
     )
 
 
@@ -267,34 +238,6 @@ def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
     visible = {name: value for name, value in environ.items() if name not in hidden}
     # The trace exporter must reach the local receiver directly.
     return visible | {"no_proxy": no_proxy_with_loopback(environ)}
-
-
-async def _is_healthy(port: int) -> bool:
-    return (await _probe(port, _http_get_bytes("/healthz"))).startswith(HTTP_OK)
-
-
-def _http_get_bytes(path: str) -> bytes:
-    """Build a raw HTTP GET request. Probes run often, so they avoid the overhead of an HTTP client."""
-    return f"GET {path} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n".encode()
-
-
-async def _probe(port: int, request: bytes, *, read_all: bool = False) -> bytes:
-    """Send bytes to a local TCP port and return up to 64 bytes of the response, or all with `read_all`.
-
-    The result is empty if the connection fails or times out.
-    """
-    try:
-        async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
-            reader, writer = await asyncio.open_connection(HOST, port)
-            try:
-                writer.write(request)
-                return await (reader.read() if read_all else reader.read(64))
-            finally:
-                writer.close()
-                with contextlib.suppress(OSError):
-                    await writer.wait_closed()
-    except (OSError, TimeoutError):
-        return b""
 
 
 def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReservations) -> None:

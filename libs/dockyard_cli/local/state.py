@@ -15,7 +15,7 @@ import msgspec
 from dockyard.process.liveness import ProcessIdentity
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from dockyard_cli.system import System
+from dockyard_cli.system import HOST, System
 
 # Give a new field a default. If a field must change its meaning, raise the format and upgrade the older one.
 FORMAT_VERSION = 6
@@ -235,3 +235,8 @@ def load_requests(home: PlatformHomeDirectory) -> dict[str, StopOrRestartRequest
 
 def save_requests(home: PlatformHomeDirectory, requests: dict[str, StopOrRestartRequest]) -> None:
     write_private(home.requests, msgspec.json.encode(requests))
+
+
+def traces_endpoint(persistent: PersistentPortsAndSecrets) -> str:
+    """Return the URL of the local OTLP receiver, to which the services export their spans."""
+    return f"http://{HOST}:{persistent.traces_port}"

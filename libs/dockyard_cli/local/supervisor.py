@@ -52,7 +52,6 @@ from dockyard_cli.local.process_specs import (
     reserve_cluster_ports,
     reserve_ports,
     service_spec,
-    traces_endpoint,
     traces_spec,
 )
 from dockyard_cli.local.processes import terminate_orphans
@@ -70,6 +69,7 @@ from dockyard_cli.local.state import (
     PersistentPortsAndSecrets,
     RecordedPlatformState,
     RecordedProcessState,
+    traces_endpoint,
 )
 from dockyard_cli.system import SystemFileError
 
