@@ -1,10 +1,8 @@
 """A unit of work inside a transaction of the application's own SQLAlchemy session. See ADR 25.
 
-The unit is a savepoint, and its buffered writes are sent before that savepoint is released. Its `after_commit`
-callbacks start sagas and fill caches from memory, so they must run only if those writes have committed. The session's
-commit does not prove that: an enclosing savepoint may have been rolled back, PostgreSQL rolls a failed transaction back
-without an error, and the session may be part of a connection's transaction. So the transaction counts its units in a
-setting, which PostgreSQL rolls back together with their writes.
+The unit is a savepoint, and its buffered writes are sent before that savepoint is released. `join_session` has the
+whole sequence. Two promises need more than SQLAlchemy offers: `tx.after_commit` runs only if the block has committed
+(`_CommitListener`), and a block that raises leaves no writes (`_SessionChanges`).
 """
 
 import secrets
@@ -34,7 +32,9 @@ COUNT_UNIT = text(
     """
 )
 # Not `session.begin_nested()`, which fires the application's listeners, such as `after_commit` and `after_rollback`.
-SAVEPOINT, RELEASE, ROLL_BACK = (text(f"{verb} SAVEPOINT dockyard_unit") for verb in ("", "RELEASE", "ROLLBACK TO"))
+SAVEPOINT = text("SAVEPOINT dockyard_unit")
+RELEASE = text("RELEASE SAVEPOINT dockyard_unit")
+ROLL_BACK = text("ROLLBACK TO SAVEPOINT dockyard_unit")
 TRY_LOCK = text("SELECT pg_try_advisory_xact_lock(:key)")
 SELECT_SEARCH_PATH = text("SELECT array_to_string(current_schemas(false), ',')")
 # The table that each unqualified name stands for. An application may have an `alembic_version` in each of its schemas.
@@ -153,7 +153,7 @@ class _SessionChecks:
             handlers_tables = dict(await own.execute(SELECT_VISIBLE_TABLES))
         if path != handlers_path:
             for name, table_id in await connection.execute(SELECT_VISIBLE_TABLES):
-                if handlers_tables.get(name, table_id) != table_id:
+                if name in handlers_tables and handlers_tables[name] != table_id:
                     raise RuntimeError(
                         f"handlers would use another table named {name} than this session: add `?search_path={path}`"
                         " to the service's `database_url`. If sessions have different search paths, add only the"
@@ -170,7 +170,13 @@ class _SessionChecks:
 
 
 class _CommitListener:
-    """The listener that runs the callbacks of a session's units, once they are known to have committed."""
+    """The listener that runs the callbacks of a session's units, once they are known to have committed.
+
+    The session's commit event does not prove that: an enclosing savepoint may have been rolled back, PostgreSQL rolls a
+    failed transaction back without an error, and the session may be part of a connection's transaction. So the
+    transaction counts its units in a setting, which PostgreSQL rolls back together with their writes. Polling could
+    find a new saga instead, but could not run an application's own callback.
+    """
 
     def __init__(self, session: Session) -> None:
         self.is_in_block = False
@@ -289,7 +295,11 @@ class _Block:
 
 
 class _SessionChanges:
-    """The objects that a session has changed since a savepoint that it does not know. It does not keep them alive."""
+    """The objects that a session has changed since a savepoint that it does not know. It does not keep them alive.
+
+    Unless they are restored, the application's next flush writes the changes of a block that has failed. The ORM does
+    that only for `begin_nested()`, which would call the application's `after_commit` listeners before any commit.
+    """
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -310,7 +320,7 @@ class _SessionChanges:
             make_transient(instance)
         stored = [instance for instance in self._changed.values() if instance_state(instance).has_identity]
         for instance in stored:
-            if instance_state(instance).deleted:
+            if instance_state(instance).deleted:  # `add_all` refuses an object whose deletion was flushed.
                 make_transient(instance)
                 make_transient_to_detached(instance)
         session.add_all(stored)

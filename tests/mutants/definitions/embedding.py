@@ -59,7 +59,7 @@ MUTANTS = (
     Mutant(
         "handlers may use another table than the application's session",
         UNIT,
-        "if handlers_tables.get(name, table_id) != table_id:",
+        "if name in handlers_tables and handlers_tables[name] != table_id:",
         "if False:",
         (f"{SURROUNDINGS}::test_a_search_path_with_another_table_of_the_same_name_is_refused",),
     ),
