@@ -130,27 +130,43 @@ class CallRecorder:
         answers = {item.call.command: item.result for item in completed}
         results = {command: answer for command, answer in answers.items() if isinstance(answer, StoredResult)}
         pending = [command for command in answers if command not in results]
-        # A statement that waited for this lock itself would not see, and so not release, a command that has just begun.
+        # Lock first: a statement that waited for the lock would miss the commands that began during its wait.
         await call_table.lock_steps(unit.connection, list(answers))
-        unfinished = await self._end_calls(unit, results) | await call_table.lock_unfinished(unit.connection, pending)
-        late = [command for command in answers if command.key not in unfinished]
-        steps = await call_table.load_steps(unit.connection, late)
-        answers |= {command: steps[command.step_key].results.get(command.operation) or NO_EFFECT for command in late}
+        unfinished = await self._end_calls(unit, results)
+        unfinished |= await call_table.lock_unfinished(unit.connection, pending)
+        # Another process has finished the other commands.
+        answers |= await _load_results(unit, [command for command in answers if command.key not in unfinished])
+
         new = [item for item in completed if item.call.command.key in unfinished]
-        was_pending = {key for key, answer in unfinished.items() if answer}
-        for error in (await self._run_after_hooks(unit, new, was_pending)).values():
-            raise error
-        for item in new:
-            if isinstance(item.result, PendingError):
-                answers[item.call.command] = await mark_pending(unit.connection, item.call, item.result)
-        await call_table.release_waiting(
-            unit.connection, [command for command in pending if command.key not in was_pending]
-        )
-        holds = [(item.call.command, item.hold) for item in new if item.hold is not None]
-        await add_holds(unit.context, unit.connection, holds)
-        known = {*late, *(command for command in pending if command.key in was_pending)}
-        await self._notify(unit, {command: answer for command, answer in answers.items() if command not in known})
+        answers |= await self._apply_answers(unit, new, pending, unfinished)
         return list(answers.values())
+
+    async def _apply_answers(
+        self,
+        unit: UnitOfWork,
+        completed: Sequence[CompletedCall],
+        pending: Sequence[ActionCommand],
+        earlier_answers: Mapping[BarrierKey, PendingAnswer | None],
+    ) -> dict[ActionCommand, Answer]:
+        """Run the hooks of new answers, record their waits and holds, and publish them. Return them as stored."""
+        was_pending = {key for key, answer in earlier_answers.items() if answer}
+        _raise_first(await self._run_after_hooks(unit, completed, was_pending))
+        answers: dict[ActionCommand, Answer] = {}
+        to_publish: dict[ActionCommand, Answer] = {}
+        for item in completed:
+            command, answer = item.call.command, item.result
+            if isinstance(answer, PendingError):
+                answer = await mark_pending(unit.connection, item.call, answer)
+            answers[command] = answer
+            is_still_pending = isinstance(item.result, PendingError) and command.key in was_pending
+            if not is_still_pending:
+                to_publish[command] = answer
+        newly_pending = [command for command in pending if command.key not in was_pending]
+        await call_table.release_waiting(unit.connection, newly_pending)
+        holds = [(item.call.command, item.hold) for item in completed if item.hold is not None]
+        await add_holds(unit.context, unit.connection, holds)
+        await self._notify(unit, to_publish)
+        return answers
 
     async def drop(self, unit: UnitOfWork, actions: Sequence[ActionCommand]) -> list[None]:
         """Reject those of the actions that are still unprocessed, which blocks their keys and runs their hooks."""
@@ -175,8 +191,7 @@ class CallRecorder:
             return result, False
         confirm = replace(command, operation=Operation.CONFIRM, request=None)
         call = UnfinishedCall(confirm, CallKind.CONFIRM, result.payload or b"")
-        for error in (await self._run_before_hooks(unit, [call])).values():
-            raise error
+        _raise_first(await self._run_before_hooks(unit, [call]))
         await call_table.save_calls(
             unit.connection, [call], self._functions.attempt_seconds_max, unit.context.settings.recovery_min_age_seconds
         )
@@ -256,8 +271,10 @@ class CallRecorder:
                     ended[stored_calls[Operation.DO].command] = CANCELLED_IN_DOUBT
             elif isinstance(item, Waiting) and not is_stored:
                 calls.append(UnfinishedCall(command))
+            elif isinstance(item, StoredResult) and is_stored:
+                ended[command] = item
             elif isinstance(item, StoredResult):
-                (ended if is_stored else immediate)[command] = item
+                immediate[command] = item
             elif not is_stored:
                 failed.append(command)
         barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
@@ -277,7 +294,7 @@ class CallRecorder:
     async def _end_calls(
         self, unit: UnitOfWork, results: Mapping[ActionCommand, StoredResult]
     ) -> dict[BarrierKey, PendingAnswer | None]:
-        """Do what `call_table.end_calls` does, and let the work continue that has waited for a pending action."""
+        """Replace calls with their results, as `call_table.end_calls`, and wake the jobs behind a pending action."""
         ended = await call_table.end_calls(unit.connection, results)
         if decided := [command for command in results if ended.get(command.key)]:
             await unit.context.safeguards.get(PostgresBarrier)(unit.connection).store_results(
@@ -339,7 +356,7 @@ class CallRecorder:
             await hook(tx, argument)
 
         async def load(part: slice) -> object:
-            return await self._functions.load(unit, list(filter(has_rows, list(hooks)[part])))
+            return await self._functions.load(unit, [command for command in list(hooks)[part] if has_rows(command)])
 
         invocations = [
             command.build_invocation(
@@ -349,6 +366,16 @@ class CallRecorder:
         ]
         values = await invoke_handlers(unit, invocations, load)
         return {command: error for command, error in zip(hooks, values, strict=True) if error is not None}
+
+
+def _raise_first(refusals: Mapping[ActionCommand, DockyardError]) -> None:
+    if refusals:
+        raise next(iter(refusals.values()))
+
+
+async def _load_results(unit: UnitOfWork, commands: Sequence[ActionCommand]) -> dict[ActionCommand, StoredResult]:
+    steps = await call_table.load_steps(unit.connection, commands)
+    return {command: steps[command.step_key].results.get(command.operation) or NO_EFFECT for command in commands}
 
 
 def _to_outcome(refusal: DockyardError) -> Outcome:
