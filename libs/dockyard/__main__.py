@@ -5,7 +5,6 @@ import os
 import signal
 import sys
 from importlib.util import find_spec
-from itertools import accumulate
 
 from dockyard.process.service_module import find_service_module
 
@@ -29,14 +28,16 @@ def main() -> int:
 
 
 def _is_service_package(package: str) -> bool:
-    parts = package.split(".")
-    # `find_spec` raises an error if a parent is missing.
-    names = accumulate(parts, "{}.{}".format)
-    return (
-        all(map(str.isidentifier, parts))
-        and all(map(find_spec, names))
-        and bool(find_spec(find_service_module(package)))
-    )
+    if not all(part.isidentifier() for part in package.split(".")):
+        return False
+    return _module_exists(package) and _module_exists(find_service_module(package))
+
+
+def _module_exists(name: str) -> bool:
+    parent, _, _ = name.rpartition(".")
+    if parent and not _module_exists(parent):  # `find_spec` would raise an error.
+        return False
+    return find_spec(name) is not None
 
 
 if __name__ == "__main__":

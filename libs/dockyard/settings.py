@@ -408,6 +408,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     )
 
     # Development and tests.
+    # Each timeout adds this where it is used. Most are constants or an application's arguments, and the others also
+    # determine lock timeouts and poll intervals, which must stay short.
     breakpoint_seconds: float = Field(
         default=0,
         ge=0,

@@ -98,19 +98,23 @@ def _describe_steps(choreography: Choreography, row: Row, events: Sequence[Row])
             event.__name__ if event.__name__ in details else ""
             for event in (step.completed, step.rejected, step.compensated)
         )
-        status = "done" if completed else "rejected" if rejected else next_status
-        is_outstanding = completed and not is_forward and not is_ended
+        status: StepStatus = next_status
+        if completed:
+            status = "done"
+        elif rejected:
+            status = "rejected"
+        outstanding: StepStatus | None = "waiting" if completed and not is_forward and not is_ended else None
         yield StepProgress(
             name=step.action.name,
             service=step.action.participant,
             stage=stage,
             status=status,
-            compensation="done" if compensated else "waiting" if is_outstanding else None,
+            compensation="done" if compensated else outstanding,
             detail=details.get(rejected, ""),
             key=step.action.name,
             event_before=event_before,
             # Without a completed step, the event only passes the compensation on.
-            event_back=rejected or (completed and compensated),
+            event_back=rejected or (compensated if completed else ""),
         )
         event_before = completed
         if status in {"running", "rejected"}:
@@ -165,7 +169,8 @@ def _list_published(step: ChoreographyStep, trails: Trails, state: str) -> Itera
     back = {TrailOutcome.APPLIED: compensated, TrailOutcome.NO_EFFECT: compensated}
     for record in trail.events if isinstance(trail, AuditTrail) else ():
         pending = step.pending if record.description == f"{record.step} pending" else None
-        event = (forward if record.operation is Operation.DO else back).get(record.outcome, pending)
+        by_outcome = forward if record.operation is Operation.DO else back
+        event = by_outcome.get(record.outcome, pending)
         if event and record.step == step.action.name:
             yield event, record.at
 
@@ -181,4 +186,4 @@ def _find_trigger(
     if step is choreography.steps[-1]:
         return choreography.aborted
     candidates = choreography.compensation_triggers(step)
-    return min((event for event in candidates if event in times), key=times.__getitem__, default=None)
+    return min((event for event in candidates if event in times), key=lambda event: times[event], default=None)

@@ -184,9 +184,8 @@ def expect_after_close(target: SagaTarget, decision: Decision) -> list[ExpectedE
 
 
 def _expect(activity: RemoteActivity, *, completes: bool) -> ExpectedEffect:
-    return ExpectedEffect(
-        activity.action.participant, activity.key, completes != (activity.operation is Operation.UNDO)
-    )
+    is_applied = not completes if activity.operation is Operation.UNDO else completes
+    return ExpectedEffect(activity.action.participant, activity.key, is_applied)
 
 
 def add_logged_calls(target: SagaTarget, trail: AuditTrail) -> AuditTrail:

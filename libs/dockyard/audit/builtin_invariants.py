@@ -16,7 +16,8 @@ UNRESOLVED_SECONDS_MAX = 60
 TIMER_OVERDUE_SECONDS_MAX = 900
 
 COUNT_SAGAS = text("SELECT count(*) FROM dockyard.sagas")
-# A waiting saga is settled until it should have woken up, and a queued one while another has the turn of its key.
+# Leaves out the sagas that are rightly idle: one that waits and is not yet due to wake up, and one that is queued
+# behind an unfinished saga with the same business key (`one_per_key`).
 SELECT_UNFINISHED_SAGAS = text(
     """
     SELECT saga_id, status, parked_reason, should_resume,

@@ -8,7 +8,10 @@ from joserfc.jwk import ECKey
 
 from dockyard.clock import SystemClock
 
-ISSUER, AUDIENCE, ALGORITHM, TOKEN_TYPE = "urn:dockyard:development", "dockyard", "ES256", "at+jwt"
+ISSUER = "urn:dockyard:development"
+AUDIENCE = "dockyard"
+ALGORITHM = "ES256"
+TOKEN_TYPE = "at+jwt"
 LIFETIME_SECONDS = 8 * 3600
 
 

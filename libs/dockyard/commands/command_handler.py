@@ -255,7 +255,8 @@ class CommandHandler(Generic[RequestT, ResultT]):
     async def _submit(self, queued: _CommandRequest) -> CommandResult[ResultT]:
         executor = self._get_context().get(self._create_executor)
         try:
-            outcome = await executor.submit(queued, key=self._ordering_key and self._ordering_key(queued.request))
+            key = self._ordering_key(queued.request) if self._ordering_key else None
+            outcome = await executor.submit(queued, key=key)
         finally:
             report_command(is_replay=queued.is_replay)
         return CommandResult(cast(ResultT, to_result(outcome, self._result_codec)), queued.is_replay)
@@ -277,11 +278,12 @@ class CommandHandler(Generic[RequestT, ResultT]):
             monotonic = unit.context.clock.monotonic
             started_at = monotonic()
             unit.after_commit(lambda: cohorts.record_batch_duration(monotonic() - started_at))
-        load = self._prefetch and partial(self._load, unit)
+        load = partial(self._load, unit) if self._prefetch else None
         return list((await run_once(unit, requests, partial(self._plan, unit), load)).values())
 
     async def _load(self, unit: UnitOfWork, group: Sequence[_CommandRequest]) -> object:
-        return self._prefetch and await self._prefetch(Transaction(unit), [queued.request for queued in group])
+        requests = [queued.request for queued in group]
+        return await self._prefetch(Transaction(unit), requests) if self._prefetch else None
 
     async def _plan(
         self, unit: UnitOfWork, verdicts: Mapping[_CommandRequest, BarrierVerdict]
@@ -338,8 +340,8 @@ async def load_key_results(context: FrameworkContext, key: str) -> dict[str, _Ke
 
 
 def _request_type(handler: Callable[..., Any]) -> object:
-    _, name, *_ = *inspect.signature(handler).parameters, "", ""
-    return get_type_hints(handler).get(name)
+    names = list(inspect.signature(handler).parameters)
+    return get_type_hints(handler).get(names[1]) if len(names) > 1 else None
 
 
 def _result_codec(handler: Callable[..., Any]) -> Codec[Any]:

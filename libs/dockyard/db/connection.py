@@ -281,7 +281,8 @@ class Connection:
                 raise
             # A deferred constraint fails here, and an application expects the error that a session would raise.
             is_violation = isinstance(error, asyncpg.IntegrityConstraintViolationError)
-            raise (exc.IntegrityError if is_violation else exc.DBAPIError)(command, None, error) from error
+            error_type = exc.IntegrityError if is_violation else exc.DBAPIError
+            raise error_type(command, None, error) from error
         self._has_begun = False
         if status == "ROLLBACK":  # PostgreSQL reports no error if it cannot commit because a statement has failed.
             raise _failed_transaction_error()

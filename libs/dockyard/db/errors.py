@@ -16,7 +16,10 @@ class ConnectionLostError(ConnectionError):
 DATABASE_ERRORS = (PostgresError, InternalClientError, exc.DBAPIError, ConnectionLostError)
 
 # SQLSTATE codes and classes, from appendix A of the PostgreSQL manual.
-LOCK_TIMEOUT, STATEMENT_TIMEOUT, DEADLOCK, READ_ONLY = "55P03", "57014", "40P01", "25006"
+LOCK_TIMEOUT = "55P03"
+STATEMENT_TIMEOUT = "57014"
+DEADLOCK = "40P01"
+READ_ONLY = "25006"
 # The first is a serialization failure.
 RETRY_STATES = ("40001", DEADLOCK, STATEMENT_TIMEOUT)
 # Connection failure, server shutdown, transaction timeouts.

@@ -56,7 +56,7 @@ def require_unchanged(connection: Connection, states: Iterable[InstanceState[Any
 
 @cache
 def stored_columns(mapper: Mapper[Any]) -> dict[str, Column[Any]]:
-    """Return a model's table columns by attribute. A `column_property` is none."""
+    """Return a model's table columns by attribute. A `column_property` is left out."""
     columns: dict[str, object] = dict(mapper.columns.items())
     return {name: column for name, column in columns.items() if isinstance(column, Column)}
 
@@ -91,7 +91,8 @@ def _has_conflict(connection: Connection, state: InstanceState[Any], row: dict[s
         return True
     quote = connection.dialect.identifier_preparer.quote
     tables = {quote(stored_columns(state.mapper)[name].table.name) for name in changed}
-    return not connection.scalar(_select_rows([state], literal_column(" AND ".join(map(IS_OWN_WRITE.format, tables)))))
+    are_own_writes = " AND ".join(IS_OWN_WRITE.format(table) for table in tables)
+    return not connection.scalar(_select_rows([state], literal_column(are_own_writes)))
 
 
 def _select_rows(states: Sequence[InstanceState[Any]], *columns: ColumnElement[Any]) -> Select[Any]:

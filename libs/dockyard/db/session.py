@@ -147,8 +147,10 @@ class HandlerSession(Session):
     def note_raw_statement(self) -> None:
         """Record that the current invocation runs SQL that may change the rows of loaded objects."""
         if self.use is not None:
-            self.use.is_outdated |= bool(self.identity_map or self._evicted)
-            self.use.has_read_outdated |= self.use.is_outdated and bool(self.info)  # Reads from there are not seen.
+            if self.identity_map or self._evicted:
+                self.use.is_outdated = True
+            if self.use.is_outdated and self.info:  # A handler can read objects from `info` without a query.
+                self.use.has_read_outdated = True
 
     def hand_over(self, use: SessionUse) -> bool:
         """Prepare the flushed session for a group's next invocation, or return False if that needs a new session."""
@@ -179,8 +181,8 @@ def _prepare_query(state: ORMExecuteState) -> None:
     if isinstance(query, Select):
         locks = [part for part in query.get_children() if isinstance(part, ForUpdateArg)]
         # `OF` leaves other tables unlocked, `FOR KEY SHARE` allows updates, and a savepoint may release its locks.
-        locks_objects = any(not lock.of and not (lock.read and lock.key_share) for lock in locks)
-        locks_objects &= not session.in_nested_transaction()
+        has_full_lock = any(not lock.of and not (lock.read and lock.key_share) for lock in locks)
+        locks_objects = has_full_lock and not session.in_nested_transaction()
         state.update_execution_options(**{IS_QUERY: state.is_orm_statement, LOCKS_OBJECTS: locks_objects})
         if locks:
             state.update_execution_options(populate_existing=True)

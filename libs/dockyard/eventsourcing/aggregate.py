@@ -203,7 +203,8 @@ def checking_aggregates() -> Iterator[None]:
         yield
     except Exception:
         for aggregate in used.values():  # The next handler of a group must not see the change.
-            aggregate._is_damaged |= bool(_find_unstored_change(aggregate))
+            if _find_unstored_change(aggregate):
+                aggregate._is_damaged = True
         raise
     finally:
         with suppress(ValueError):  # Another task may close a generator that is suspended in the block.

@@ -78,5 +78,5 @@ def _shares_an_object(value: Any, seen: set[int]) -> bool:
             return True
         seen.add(id(value))
     parts = field_values(value) if is_model(type(value)) else value
-    items = parts.values() if isinstance(parts, Mapping) else parts if isinstance(parts, list | tuple) else ()
-    return any(_shares_an_object(item, seen) for item in items)
+    items = list(parts.values()) if isinstance(parts, Mapping) else parts
+    return isinstance(items, list | tuple) and any(_shares_an_object(item, seen) for item in items)

@@ -216,8 +216,9 @@ def wrap_serializer(serializer: Callable[[Any], bytes] | None) -> Callable[[Any]
     """Wrap a serializer so that it counts the response."""
 
     def serialize(response: Any) -> bytes:
-        # A handler that has set an error status may return None.
-        data: bytes = b"" if response is None else serializer(response) if serializer else response
+        data = b""
+        if response is not None:  # A handler that has set an error status may return None.
+            data = serializer(response) if serializer else response
         _current_call.get().record_response(len(data))
         return data
 

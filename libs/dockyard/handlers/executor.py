@@ -15,8 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mappin
 from contextlib import asynccontextmanager, nullcontext
 from contextvars import Context
 from dataclasses import dataclass, field
-from operator import itemgetter
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 import tenacity
 from opentelemetry import context as otel_context
@@ -77,26 +76,31 @@ class HandlerOptions:
         check_timeout(self.timeout_seconds)
 
 
+class _Turn(NamedTuple):
+    rank: str
+    has_lock: asyncio.Event
+
+
 class KeyedLocks:
     """One lock for each key that is in use."""
 
     def __init__(self) -> None:
         # The first entry of a key has its lock.
-        self._turns: dict[Hashable, list[tuple[str, asyncio.Event]]] = {}
+        self._turns: dict[Hashable, list[_Turn]] = {}
 
     @asynccontextmanager
     async def hold(self, key: Hashable, rank: str = "") -> AsyncIterator[None]:
         """Hold the lock of a key. Waiters get it in the order of their rank, and then of their arrival."""
-        turns, turn = self._turns.setdefault(key, []), (rank, asyncio.Event())
-        insort(turns, turn, lo=min(len(turns), 1), key=itemgetter(0))
+        turns, turn = self._turns.setdefault(key, []), _Turn(rank, asyncio.Event())
+        insort(turns, turn, lo=1 if turns else 0, key=lambda other: other.rank)  # The holder stays first.
         try:
             if turns[0] is not turn:
-                await turn[1].wait()
+                await turn.has_lock.wait()
             yield
         finally:
             turns.remove(turn)
             if turns:
-                turns[0][1].set()
+                turns[0].has_lock.set()
             else:
                 del self._turns[key]
 

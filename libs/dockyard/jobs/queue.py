@@ -60,8 +60,8 @@ UPKEEP_INTERVAL_SECONDS = 60.0
 LEASE_SECONDS_MIN, RENEWAL_SECONDS = 3.0, 2.0
 # During an outage, a failed call keeps its slot for this long, which limits the rate of attempts.
 OUTAGE_PAUSE_SECONDS = 1.0
-# Other jobs of a kind succeed if one has done so this recently, and the kind has recovered at least that long ago. A
-# dependency that is back from an outage may refuse much of the backlog at first.
+# An outage is partial if a job of the same kind has succeeded within `RECENT_SUCCESS_SECONDS`, and the kind has worked
+# for `RECOVERY_SECONDS`. A dependency that is back from an outage may refuse much of the backlog at first.
 RECENT_SUCCESS_SECONDS, RECOVERY_SECONDS = 30.0, 3600.0
 
 _IS_SUSPECT = f"open_attempts >= {SUSPECT_INTERRUPTIONS}"
@@ -252,12 +252,14 @@ class JobQueue:
 
     async def run_due(self, prefix: str = "") -> int:
         """Attempt the due jobs whose kinds start with `prefix`, and count them. For tests without background tasks."""
-        attempted: list[int] = []
-        while jobs := await self._claim([name for name in self._kinds if name.startswith(prefix)], attempted):
-            failed = await asyncio.gather(*map(self._attempt, jobs))
+        count = 0
+        failed_ids: list[int] = []
+        while jobs := await self._claim([name for name in self._kinds if name.startswith(prefix)], failed_ids):
+            causes = await asyncio.gather(*map(self._attempt, jobs))
             await self._store_results()
-            attempted += [job.id if cause else 0 for job, cause in zip(jobs, failed, strict=True)]
-        return len(attempted)
+            count += len(jobs)
+            failed_ids += [job.id for job, cause in zip(jobs, causes, strict=True) if cause]
+        return count
 
     def create_backlog_monitor(self) -> BacklogMonitor:
         """Create the monitor that reports the lag, the size and the parked jobs of each kind."""

@@ -153,7 +153,8 @@ class Consumer:
             UnavailableError: If the database or the broker is unavailable.
             InDoubtError: If the outcome of a commit is unknown. It is safe to retry.
         """
-        offsets, self._read_offsets = self._read_offsets or await self._load_offsets(), None
+        offsets = self._read_offsets or await self._load_offsets()
+        self._read_offsets = None  # Unless this step succeeds, the next one loads them again.
         if offsets != self._broker_offsets:
             timeout_seconds = min(timeout_seconds, max(0.0, self._next_commit_at - self._clock.monotonic()))
         deliveries = await self._read_verified(offsets, timeout_seconds)
@@ -399,5 +400,5 @@ def split_at_gaps(
             last_numbers[delivery.stream] = delivery.number
             ready.append(delivery)
         elif delivery.number > last_numbers[delivery.stream]:
-            gaps.setdefault(delivery.stream, delivery.number + (not delivery.id))
+            gaps.setdefault(delivery.stream, delivery.number if delivery.id else delivery.number + 1)
     return ready, gaps

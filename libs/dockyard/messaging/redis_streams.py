@@ -45,7 +45,8 @@ PROBE_TOPIC = "_probe"
 WRITER_FIELD, EPOCH_FIELD, SHIFT_UPTO_FIELD, SHIFT_BY_FIELD = "writer", "epoch", "shift_upto", "shift_by"
 TRIMMED_FIELD, TRIMMED_EVENT_FIELD, VERIFIED_PREFIX = "trimmed", "trimmed_event", "verified:"
 # The endings of a group's keys. Their values are `EPOCH:VALUE`, so a reset invalidates them without writing to them.
-GROUP_KEYS = OFFSET_KEY, REQUEST_KEY, LAG_KEY = "offset", "request", "lag"
+OFFSET_KEY, REQUEST_KEY, LAG_KEY = "offset", "request", "lag"
+GROUP_KEYS = (OFFSET_KEY, REQUEST_KEY, LAG_KEY)
 # A reported lag expires unless it is repeated.
 LAG_TTL_SECONDS = 30
 _ATTRIBUTES = (b"id", b"type", b"subject", b"time", b"traceparent")
@@ -371,12 +372,13 @@ def _to_stream_info(
     trimmed_number, _, trimmed_id = metadata.get(TRIMMED_EVENT_FIELD, "").partition(":")
     epoch = f"{metadata.get(EPOCH_FIELD, '')}:".encode()
     current = {key: _decode(value.removeprefix(epoch)) for key, value in reports.items() if value.startswith(epoch)}
+    # An entry without an ID is not an event, so it counts as a missing one.
+    ends_without_id = last_fields is not None and b"id" not in last_fields
     return BrokerStreamInfo(
         writer=metadata.get(WRITER_FIELD, ""),
         first=_entry_number(first_entry[0]) if first_entry else last + 1,
         last=last,
-        # An entry without an ID is not an event, so it counts as a missing one.
-        count=info["length"] - (last_fields is not None and b"id" not in last_fields),
+        count=info["length"] - 1 if ends_without_id else info["length"],
         last_event_id=trimmed_id if trimmed_number == str(last) else _decode((last_fields or {}).get(b"id", b"")),
         group_offsets={group: _to_number(value) for (group, name), value in current.items() if name == OFFSET_KEY},
         queue_lags={group: _to_number(value) for (group, name), value in current.items() if name == LAG_KEY},

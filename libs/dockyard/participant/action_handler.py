@@ -193,7 +193,7 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
     ) -> tuple[dict[ActionCommand, Outcome], dict[ActionCommand, Phase]]:
         """Run commands at most once. Return their outcomes, and the phases of those that have taken effect now."""
         phases: dict[ActionCommand, Phase] = {}
-        load = self._prefetch and partial(self._load, unit)
+        load = partial(self._load, unit) if self._prefetch else None
         outcomes = await run_once(unit, commands, partial(self._plan, unit, phases), load)
         succeeded = {command: outcome for command, outcome in outcomes.items() if _is_success(outcome)}
         applied = {command: phase for command, phase in phases.items() if command in succeeded}

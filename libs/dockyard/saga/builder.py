@@ -699,7 +699,9 @@ class Saga(Generic[InputT]):
             raise self._error(f"there can be only one pivot, and it is {earlier_pivot.name}")
         if pivot and self._declaration.open_group:
             raise self._error("the pivot cannot be in a parallel block")
-        return StepKind.PIVOT if pivot else StepKind.RETRIABLE if earlier_pivot else StepKind.COMPENSATABLE
+        if pivot:
+            return StepKind.PIVOT
+        return StepKind.RETRIABLE if earlier_pivot else StepKind.COMPENSATABLE
 
     def _external_step(
         self, function: ExternalFunction[InputT, Any], name: str, kind: StepKind, timeout_seconds: float

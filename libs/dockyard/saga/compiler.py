@@ -143,8 +143,9 @@ def check_waits(declaration: Declaration, variant: Variant) -> None:
         )
     waits = [(step, step.do) for step in steps if isinstance(step.do, WaitActivity)]
     if waits and variant.mode is ExecutionMode.PREPARE:
+        first_wait, _ = waits[0]
         raise InvalidSagaDefinitionError(
-            f"saga {variant.name} cannot have the wait {waits[0][0].name}, because a two-phase commit keeps rows"
+            f"saga {variant.name} cannot have the wait {first_wait.name}, because a two-phase commit keeps rows"
             " locked: run it as a saga, or as TCC"
         )
     first_hold = next((step for step in steps if step.resource), None)

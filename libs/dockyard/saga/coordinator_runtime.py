@@ -109,6 +109,7 @@ SELECT_CHANGES = text(
     """
 ).bindparams(*text_arrays("saga_ids"))
 SELECT_EXISTS = text("SELECT true FROM dockyard.sagas WHERE saga_id = :saga_id")
+# '0' follows '/' in ASCII, so the range has the ids that start with `ID/`.
 SELECT_SAGAS_OF_TRANSACTION = text(
     """
     SELECT saga_id FROM dockyard.sagas WHERE saga_id = :id OR (saga_id > :id || '/' AND saga_id < :id || '0')

@@ -212,7 +212,8 @@ class SagaDriver:
                 entry = await self._context.invoker.attempt(
                     self._instance, self._plan, state, instruction, self._records
                 )
-        self._may_have_crashed &= not isinstance(entry, StepFailed | UndoFailed)
+        if isinstance(entry, StepFailed | UndoFailed):  # The process has survived the attempt.
+            self._may_have_crashed = False
         entry = self._backoff.apply_limits(self._plan, self._state, entry, clock.monotonic())
         if isinstance(entry, StepFailed | UndoFailed) and not self._is_news(entry):
             self._backoff.record(entry, clock.monotonic())
@@ -241,7 +242,7 @@ class SagaDriver:
         self._trace.record(entry)
         self._backoff.record(entry, self._context.clock.monotonic())
         at = self._context.clock.now()
-        if at == self._local_commit_at:  # The log would take an equal record for a repetition of that commit's.
+        if at == self._local_commit_at:  # With the same time, the log would mistake this for a retry of that commit.
             at += timedelta(microseconds=1)
         self._records.append(LogRecord(len(self._records) + 1, at, entry))
 
@@ -259,7 +260,8 @@ class SagaDriver:
             request = LogAppendRequest(self._instance.saga_id, records, self._token, decision is not None, urgent)
             if (abort := await self._context.writer.append(request)) is None:
                 self._saved_count += len(records)
-                self._may_have_crashed &= not any(isinstance(record.entry, AttemptEntry) for record in records)
+                if any(isinstance(record.entry, AttemptEntry) for record in records):
+                    self._may_have_crashed = False
                 return
             assert decision is not None
             del self._records[decision.seq - 1 :]

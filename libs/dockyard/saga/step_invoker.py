@@ -381,7 +381,7 @@ class StepInvoker:
         if isinstance(activity, RemoteActivity) and (seconds is None or activity.function):
             # The participant needs time for its queue and its commits, besides that for the function.
             function_seconds = seconds or self._action_timeout(activity.action)
-            seconds = function_seconds and function_seconds + ATTEMPT_MARGIN_SECONDS
+            seconds = function_seconds + ATTEMPT_MARGIN_SECONDS if function_seconds else None
             if seconds and activity.function:
                 seconds *= 2  # After a takeover, it first waits out the former owner's attempt.
         return (seconds or TIMEOUT_SECONDS) + self._breakpoint_seconds

@@ -28,6 +28,7 @@ from dockyard.saga.step_invoker import ActivityAttempt
 SELECT_VERSIONS = text(
     "SELECT saga, version, steps_hash, steps::text FROM dockyard.saga_versions WHERE saga IN (:undone, :undoing)"
 )
+# '0' follows '/' in ASCII, so the range has the ids that start with `ID/`.
 SELECT_LATER_STEPS = text(
     """
     SELECT DISTINCT steps::text FROM dockyard.sagas JOIN dockyard.saga_versions USING (saga, version, steps_hash)
@@ -93,7 +94,8 @@ async def _find_in_log(connection: Connection, wanted: OtherSteps, stored: Store
     instance, saga_id = stored.instance, stored.instance.saga_id
     rows = await connection.execute(SELECT_VERSIONS, {"undone": instance.saga, "undoing": wanted.undoing_saga[0]})
     versions = [_Version(row.saga, row.version, row.steps_hash, json.loads(row.steps)) for row in rows]
-    started = next(item for item in versions if item[:3] == (instance.saga, instance.version, instance.steps_hash))
+    started_with = instance.saga, instance.version, instance.steps_hash
+    started = next(item for item in versions if (item.saga, item.number, item.steps_hash) == started_with)
     if forgotten := _list_keys(stored, started.steps, _find_forgotten_steps(wanted, started, versions)):
         name, version = wanted.undoing_saga
         raise ConflictError(
@@ -159,7 +161,8 @@ def _check_step_is_not_replaced(
     undone = {(participant, action) for participant, action, _ in wanted.all_undone}
     calls = (step for step in started.steps if step["mode"] and step["operation"] == "do")
     effects = (_identify(step) for step in calls if step["has_compensation"] or step["kind"] == StepKind.PIVOT)
-    if kept := [effect[2] for effect in effects if effect[:2] not in undone and effect not in beside]:
+    unexplained = (effect for effect in effects if effect not in beside)
+    if kept := [key for participant, action, key in unexplained if (participant, action) not in undone]:
         raise ConflictError(
             f"the saga {saga_id} does not call {wanted.action.name}, and no `undo` reverses its steps"
             f" {', '.join(kept)}: undo those too, or start another kind of cancellation for it"
@@ -241,7 +244,8 @@ def check_undo_steps(plans: Sequence[SagaPlan], choreographed: Iterable[Action[A
         for wanted in (step.undoes for step in plan.steps if step.undoes):
             action = wanted.action
             names = {step["key"] for step in _calls_of(action, declared)}
-            names |= {action.name} if (action.participant, action.name) in plain else set()
+            if (action.participant, action.name) in plain:
+                names.add(action.name)
             if not any(wanted.step in {"", name} for name in names):
                 raise InvalidSagaDefinitionError(
                     f"saga {plan.name} undoes {wanted.step or action.name}, but no saga of `service.coordinator` or"

@@ -138,7 +138,7 @@ class SimulatedSaga(StepResults):
         self._participants, self._clock = participants, clock
         names = [LOCAL, EXTERNAL, FINDER, *(activity.participant for activity in saga.remote_activities)]
         by_name: dict[str, SagaParticipant] = {**dict.fromkeys(names, participants), WAIT: participants.waits}
-        self._invoker = StepInvoker(by_name, clock, breakpoint_seconds=0)
+        self._invoker = StepInvoker(by_name, clock)
         self._state = SagaState()
         self._backoff = Backoff(None)
         self._log: list[AnyLogEntry] = []

@@ -91,7 +91,8 @@ def check_due_time(
 ) -> timedelta:
     """Return the delay of a new timer. Raises `ValueError` unless it has exactly one valid time."""
     has_zone = isinstance(at, datetime) and at.utcoffset() is not None
-    if (after is None) == (at is None) or (at is not None and not has_zone):
+    is_valid = has_zone if after is None else at is None
+    if not is_valid:
         raise ValueError(f"a timer for {command.name} needs either `after`, or `at` with a time zone")
     if after is not None:
         check_timedelta("after", after)

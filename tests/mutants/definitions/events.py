@@ -30,8 +30,8 @@ MUTANTS = (
     Mutant(
         "a rejected handler's change to an aggregate reaches its group",
         "libs/dockyard/eventsourcing/aggregate.py",
-        "|= bool(_find_unstored_change(aggregate))",
-        "|= False",
+        "if _find_unstored_change(aggregate):",
+        "if False:",
         (f"{MISTAKES}::test_a_rejected_handlers_assignment_does_not_reach_the_rest_of_its_group",),
     ),
     Mutant(

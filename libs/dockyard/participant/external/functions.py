@@ -104,7 +104,8 @@ class ExternalFunction(Generic[T]):
 def decode_argument(command: ActionCommand, kind: CallKind, argument: bytes) -> Any:
     """Return the request or the result that a function of the given kind receives."""
     takes_result = kind in {CallKind.COMPENSATE, CallKind.CONFIRM, CallKind.CANCEL}
-    return (command.action.result_codec if takes_result else command.action.request_codec).receive(argument)
+    codec = command.action.result_codec if takes_result else command.action.request_codec
+    return codec.receive(argument)
 
 
 @dataclass(slots=True)
