@@ -60,8 +60,8 @@ class ApiResponseError(DockyardError):
         if self.retry_after_seconds is not None:
             details = {"try again in": f"{self.retry_after_seconds:.0f} s"}
         hints = [describe_token_problem()] if self.code in TOKEN_ERROR_CODES else []
-        suffix = "; ".join([*(f"{name} {value}" for name, value in details.items()), *hints])
-        return f"{format_error(self.code, self.message)} (HTTP {self.details['status']}){suffix and f'; {suffix}'}"
+        summary = f"{format_error(self.code, self.message)} (HTTP {self.details['status']})"
+        return "; ".join([summary, *(f"{name} {value}" for name, value in details.items()), *hints])
 
 
 def find_platform(home: Path) -> PlatformEndpoints:

@@ -67,8 +67,8 @@ def generate_files(
     if not check:
         apply_changes(changes)
     paths = [str(path.relative_to(system.root)) for path in changes]
-    verbs = ["stale" if check else "removed" if text is None else "wrote" for text in changes.values()]
-    lines = [f"{verb} {path}" for verb, path in zip(verbs, paths, strict=True)]
+    verbs = ["removed" if text is None else "wrote" for text in changes.values()]
+    lines = [f"stale {path}" if check else f"{verb} {path}" for verb, path in zip(verbs, paths, strict=True)]
     is_stale = check and bool(changes)
     lines.append("run `dockyard deploy generate`" if is_stale else "the deployment files are up to date")
     if not system.services:

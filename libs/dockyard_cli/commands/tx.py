@@ -86,9 +86,11 @@ def list_transactions(  # noqa: PLR0913, PLR0917  (one parameter per CLI option)
     query["business_key"] = business_key
     coordinators = find_coordinators(home, url)
     page = fetch_page(coordinators, TRANSACTIONS_PATH, "transactions", query)
-    rows, has_waiting = page["transactions"], not state and not as_json and _has_waiting_sagas(coordinators, kind)
+    rows = page["transactions"]
+    has_waiting = not state and not as_json and _has_waiting_sagas(coordinators, kind)
     nothing = "no transactions" if state == "all" else f"no {state or 'unfinished'} transactions"
-    nothing += " except waiting sagas" * has_waiting
+    if has_waiting:
+        nothing += " except waiting sagas"
     print_result(page, as_json, lambda: render_page(_transactions_table(rows), page) if rows else nothing)
     if has_waiting:
         print_stderr("to list the waiting sagas, add --state waiting")
@@ -323,7 +325,7 @@ def _actions_table(entries: list[dict[str, Any]]) -> ResponsiveTable:
         "time", "transaction", "action", "operator", "reason", "evidence", "service records", "outcome"
     )
     for action in entries:
-        label = f"{action['action_type']} {action['step']}".strip() + " (forced)" * action["forced"]
+        label = f"{action['action_type']} {action['step']}".strip() + (" (forced)" if action["forced"] else "")
         cells = (action["operator"], action["justification"], action["evidence"], action["records"], action["outcome"])
         table.add_row(format_timestamp(action["at"]), action["transaction_id"], label, *cells)
     return table

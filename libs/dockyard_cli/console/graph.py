@@ -89,7 +89,9 @@ def lay_out(system: System, services: Mapping[str, ServiceHealth]) -> Graph:
 def _assign_lanes(spans: Sequence[tuple[float, float]]) -> list[int]:
     """Give each span the lowest lane in which it touches no other, the shortest first, so that no two look like one."""
     lanes: dict[int, int] = {}
-    for index, (left, right) in sorted(enumerate(spans), key=lambda item: item[1][1] - item[1][0]):
+    widths = [right - left for left, right in spans]
+    for index in sorted(range(len(spans)), key=lambda index: widths[index]):
+        left, right = spans[index]
         taken = {lane for other, lane in lanes.items() if spans[other][0] <= right and left <= spans[other][1]}
         lanes[index] = min(set(range(len(spans))) - taken)
     return [lanes[index] for index in range(len(spans))]

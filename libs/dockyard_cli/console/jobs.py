@@ -34,7 +34,9 @@ class Jobs:
 
     async def stop(self, *names: str) -> None:
         """Cancel the named jobs, or all jobs if no name is given, and wait until they have ended."""
-        tasks = [task for name, task in self._tasks.items() if (name in names or not names) and task.cancel()]
+        tasks = [task for name, task in self._tasks.items() if (name in names or not names) and not task.done()]
+        for task in tasks:
+            task.cancel()
         if tasks:
             await asyncio.wait(tasks)
 

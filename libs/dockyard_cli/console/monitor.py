@@ -261,7 +261,7 @@ def count_traffic(samples: Iterable[Sample]) -> Traffic:
             result = labels.get("status") or labels.get("code") or labels["outcome"]
             is_error = result.startswith("5") or result in {*SERVER_ERRORS, "failed"}
             is_shed = result in {"429", "RESOURCE_EXHAUSTED"}
-            counts.append(Traffic(sample.value, sample.value * is_error, sample.value * is_shed))
+            counts.append(Traffic(sample.value, sample.value if is_error else 0.0, sample.value if is_shed else 0.0))
     return _add(counts)
 
 

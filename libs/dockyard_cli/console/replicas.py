@@ -155,7 +155,7 @@ class _Host:
             found = socket.getaddrinfo(self.url.host, self.url.port, type=socket.SOCK_STREAM)
         except OSError:
             found = []
-        # A replica may have an address in each family.
+        # A replica may have an address in both IPv4 and IPv6, so use only the family of the first result.
         addresses = sorted({str(address[0]) for family, *_, address in found if family == found[0][0]})
         self.replicas = [Replica(f"{ip}:{self.url.port}", self.service, str(self.url), ip) for ip in addresses]
         self._resolved_at = self._clock.monotonic()

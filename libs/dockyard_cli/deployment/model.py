@@ -300,4 +300,5 @@ def _port_of(address: str) -> int:
     """Return the port of a URL or of a gRPC target. Like gRPC and HTTPS, it defaults to 443."""
     url = urlsplit(address) if address.startswith(("http://", "https://")) else None
     port = re.search(r":(\d+)$", url.netloc if url else address)
-    return int(port[1]) if port else 80 if address.startswith("http://") else 443
+    default_port = 80 if address.startswith("http://") else 443
+    return int(port[1]) if port else default_port
