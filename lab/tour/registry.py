@@ -34,7 +34,7 @@ _STOPS = (
             "A saga cannot roll back, so it compensates each completed step, in reverse order.",
             control_platform=CONTROL,
         ),
-        code=["services/order/saga.py", "libs/dockyard/saga/driver.py"],
+        code=["services/order/checkout/orchestrated.py", "libs/dockyard/saga/driver.py"],
         page="patterns/saga.md",
     ),
     Stop(
@@ -66,7 +66,7 @@ _STOPS = (
         experiment=Scenario(
             transaction_scenarios.tcc, "TCC holds first and takes later, so a failed order is never charged."
         ),
-        code=["services/inventory/deductions.py", "libs/dockyard/saga/tcc.py"],
+        code=["services/inventory/checkout_step.py", "libs/dockyard/saga/tcc.py"],
         page="patterns/tcc.md",
     ),
     Stop(
@@ -83,7 +83,7 @@ _STOPS = (
             transaction_scenarios.idempotency,
             "With the same key, a retry gets the stored result and has no second effect.",
         ),
-        code=["libs/dockyard/idempotency/barrier.py", "services/order/handlers.py"],
+        code=["libs/dockyard/idempotency/barrier.py", "services/order/write/commands.py"],
         page="patterns/idempotency.md",
     ),
     Stop(
@@ -134,7 +134,7 @@ _STOPS = (
         experiment=Scenario(
             order_scenarios.cqrs, "The read model is a copy that is shaped for queries. It lags, and it can be rebuilt."
         ),
-        code=["services/order/read_model.py", "libs/dockyard/eventsourcing/checkpoint.py"],
+        code=["services/order/read/projection.py", "libs/dockyard/eventsourcing/checkpoint.py"],
         page="patterns/cqrs.md",
     ),
     Stop(
@@ -184,7 +184,7 @@ _STOPS = (
             "Each client has its own quota, so one client cannot take what all share.",
             control_platform=CONTROL,
         ),
-        code=["libs/dockyard/resilience/rate_limiter.py", "services/order/admission.py"],
+        code=["libs/dockyard/resilience/rate_limiter.py", "services/order/limits/rate_limit.py"],
         page="patterns/rate-limiting.md",
     ),
     Stop(
@@ -202,7 +202,7 @@ _STOPS = (
             "Refusing new work while old work is late keeps the backlog bounded.",
             control_platform=CONTROL,
         ),
-        code=["libs/dockyard/resilience/backpressure.py", "services/order/admission.py"],
+        code=["libs/dockyard/resilience/backpressure.py", "services/order/limits/backpressure.py"],
         page="patterns/backpressure.md",
     ),
     Stop(
@@ -235,7 +235,7 @@ _STOPS = (
         experiment=Scenario(
             order_scenarios.coordination, "The sagas took the money and refunded it. The other modes only held it."
         ),
-        code=["services/order/saga.py", "libs/dockyard/saga/tcc.py"],
+        code=["services/order/checkout/orchestrated.py", "libs/dockyard/saga/tcc.py"],
         page="coordination.md",
     ),
     Stop(
@@ -266,7 +266,11 @@ _STOPS = (
             order_scenarios.wait_for_confirmation,
             "A waiting saga is only a row, and its deadline compensates an abandoned order.",
         ),
-        code=["services/payment/handlers.py", "services/payment/webhooks.py", "services/order/saga.py"],
+        code=[
+            "services/payment/three_d_secure.py",
+            "services/payment/webhooks.py",
+            "services/order/checkout/orchestrated.py",
+        ],
         page="coordination.md#3-d-secure",
     ),
     Stop(
@@ -449,7 +453,7 @@ _STOPS = (
         demonstration="The drill `cap` partitions the shop while both sides serve clients, and then heals it.",
         control="Cart requests insist on a quorum, so the minority side gives up availability.",
         experiment=clusters.cap,
-        code=["services/cart/handlers.py", "services/order/availability.py", "lab/drill/cap_partition.py"],
+        code=["services/cart/handlers.py", "services/order/products/availability.py", "lab/drill/cap_partition.py"],
         page="carts.md#during-a-partition",
         engines=[check_cassandra_installed],
     ),

@@ -9,8 +9,8 @@ from pydantic import Field
 from dockyard import IdempotencyKey, authenticate
 from dockyard.grpc import to_message
 from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
-from inventory import products
-from inventory.deductions import deduct_stock as deduction
+from inventory import commands, queries
+from inventory.checkout_step import deduct_stock as deduction
 from inventory.domain import LINES_MAX, ON_HAND_MAX, PRODUCTS_MAX, QUANTITY_MAX, Delivery, NewProducts
 from shop.fields import ID, TEXT, Sku
 from shop.inventory.v1.inventory_pb2 import DeductStock
@@ -103,14 +103,14 @@ async def create_products(body: CreateProductsIn, key: IdempotencyKey) -> Create
     If a product already exists, its name and price are updated and its stock is unchanged.
     """
     request = msgspec.convert(body.model_dump(), NewProducts)
-    await products.create_products(request, key=key)
-    return CreatedProductsOut(products=ProductOut.from_objects(await products.get_products(request.skus)))
+    await commands.create_products(request, key=key)
+    return CreatedProductsOut(products=ProductOut.from_objects(await queries.get_products(request.skus)))
 
 
 @router.get("/products/{sku}")
 async def get_product(sku: Sku) -> ProductOut:
     """Get a product with its price and stock."""
-    return ProductOut.model_validate(await products.get_product(sku))
+    return ProductOut.model_validate(await queries.get_product(sku))
 
 
 @router.get("/products")
@@ -118,21 +118,21 @@ async def list_products(
     sku: Annotated[
         list[Sku], Query(default_factory=list, description="Return only these SKUs. Unknown ones are omitted.")
     ],
-    page_size: Annotated[int, Query(ge=1, le=products.PAGE_SIZE_MAX)] = products.PAGE_SIZE,
+    page_size: Annotated[int, Query(ge=1, le=queries.PAGE_SIZE_MAX)] = queries.PAGE_SIZE,
     page_token: PageToken = "",
 ) -> ProductPageOut:
     """List all products in SKU order, or look up specific SKUs."""
     if sku:
-        return ProductPageOut(products=ProductOut.from_objects(await products.get_products(sku)), next_page_token="")
-    page, next_page_token = await products.list_products(page_token, page_size)
+        return ProductPageOut(products=ProductOut.from_objects(await queries.get_products(sku)), next_page_token="")
+    page, next_page_token = await queries.list_products(page_token, page_size)
     return ProductPageOut(products=ProductOut.from_objects(page), next_page_token=next_page_token)
 
 
 @router.post("/products/{sku}/receipts", status_code=201)
 async def receive_stock(sku: Sku, body: StockDeliveryIn, key: IdempotencyKey) -> ProductOut:
     """Add a delivery to a product's stock."""
-    await products.receive_stock(Delivery(sku, body.quantity), key=key)
-    return ProductOut.model_validate(await products.get_product(sku))
+    await commands.receive_stock(Delivery(sku, body.quantity), key=key)
+    return ProductOut.model_validate(await queries.get_product(sku))
 
 
 @router.post("/deductions", status_code=201)

@@ -7,8 +7,8 @@ import grpc
 from dockyard.auth import allow_services, allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
-from inventory import products
-from inventory.deductions import deduct_stock
+from inventory import commands, queries
+from inventory.checkout_step import deduct_stock
 from inventory.domain import Delivery, NewProduct, NewProducts
 from shop.inventory.v1 import inventory_pb2 as messages
 from shop.inventory.v1.inventory_pb2_grpc import InventoryServiceServicer
@@ -26,14 +26,14 @@ class InventoryServicer(InventoryServiceServicer):
     ) -> messages.CreateProductsResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
         new_products = NewProducts([_new_product(item) for item in request.products])
-        await products.create_products(new_products, key=key)
-        return to_message(messages.CreateProductsResponse, products=await products.get_products(new_products.skus))
+        await commands.create_products(new_products, key=key)
+        return to_message(messages.CreateProductsResponse, products=await queries.get_products(new_products.skus))
 
     @allow_users(CATALOGUE)
     async def GetProduct(
         self, request: messages.GetProductRequest, context: ServicerContext
     ) -> messages.GetProductResponse:
-        return to_message(messages.GetProductResponse, product=await products.get_product(request.sku))
+        return to_message(messages.GetProductResponse, product=await queries.get_product(request.sku))
 
     @allow_users(CATALOGUE)
     @allow_services
@@ -41,9 +41,9 @@ class InventoryServicer(InventoryServiceServicer):
         self, request: messages.ListProductsRequest, context: ServicerContext
     ) -> messages.ListProductsResponse:
         if request.skus:
-            return to_message(messages.ListProductsResponse, products=await products.get_products(request.skus))
-        page_size = resolve_page_size(request.page_size, products.PAGE_SIZE, products.PAGE_SIZE_MAX)
-        page, next_page_token = await products.list_products(request.page_token, page_size)
+            return to_message(messages.ListProductsResponse, products=await queries.get_products(request.skus))
+        page_size = resolve_page_size(request.page_size, queries.PAGE_SIZE, queries.PAGE_SIZE_MAX)
+        page, next_page_token = await queries.list_products(request.page_token, page_size)
         return to_message(messages.ListProductsResponse, products=page, next_page_token=next_page_token)
 
     @allow_users(CATALOGUE)
@@ -51,8 +51,8 @@ class InventoryServicer(InventoryServiceServicer):
         self, request: messages.ReceiveStockRequest, context: ServicerContext
     ) -> messages.ReceiveStockResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
-        await products.receive_stock(Delivery(request.sku, request.quantity), key=key)
-        return to_message(messages.ReceiveStockResponse, product=await products.get_product(request.sku))
+        await commands.receive_stock(Delivery(request.sku, request.quantity), key=key)
+        return to_message(messages.ReceiveStockResponse, product=await queries.get_product(request.sku))
 
     @allow_users(CATALOGUE)
     async def DeductStock(

@@ -2,8 +2,8 @@
 
 from dockyard import Transaction
 from dockyard.kafka import KafkaBridge, KafkaMessage
+from inventory.commands import receive_stock
 from inventory.domain import Delivery
-from inventory.products import receive_stock
 from inventory.service import service
 
 kafka = KafkaBridge(service)

@@ -15,7 +15,7 @@ class Base(DeclarativeBase):
 
 
 class OrderRow(Base):
-    """An order in the read model. Only the projection in `read_model` and an erasure write this table."""
+    """An order in the read model. Only its projection and an erasure write this table."""
 
     __tablename__ = "order_view"
     __table_args__ = (
@@ -45,7 +45,7 @@ class OrderRow(Base):
 
 
 class CustomerRow(Base):
-    """A customer's unfinished orders and recent failures. `order.customers` reads and writes this table."""
+    """A customer's unfinished orders and recent failures. `order.limits.customers` reads and writes this table."""
 
     __tablename__ = "customers"
 

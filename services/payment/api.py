@@ -9,7 +9,7 @@ from pydantic import Field
 from dockyard import IdempotencyKey, authenticate
 from dockyard.grpc import to_message
 from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
-from payment import handlers, queries
+from payment import checkout_step, commands, queries
 from payment.domain import PaymentStatus
 from shop.fields import CUSTOMER_ID, ID, TEXT, generated_id_field
 from shop.payment.v1.payment_pb2 import ChargeCard
@@ -90,7 +90,7 @@ class PostingPageOut(ResponseBody):
 @router.post("/accounts", status_code=201, dependencies=[PAYMENT_STAFF])
 async def open_account(body: AccountIn, key: IdempotencyKey) -> AccountOut:
     """Create a customer account, or rename an existing one."""
-    await handlers.open_account(handlers.OpenAccount(body.account_id, body.name), key=key)
+    await commands.open_account(commands.OpenAccount(body.account_id, body.name), key=key)
     return await get_account(body.account_id)
 
 
@@ -122,7 +122,7 @@ async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
     A card that needs the customer's confirmation is rejected with `confirmation-required`.
     """
     request = to_message(ChargeCard, account_id=body.account_id, amount=body.amount, card=body.card_token)
-    charged = await handlers.charge_directly(request, transaction_id=body.transaction_id, key=key)
+    charged = await commands.charge_directly(request, transaction_id=body.transaction_id, key=key)
     return await get_payment(charged.payment_id)
 
 
@@ -139,7 +139,7 @@ async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> RefundOu
     If the transaction has not been charged yet, a later charge for it is rejected. An order's charge cannot be
     refunded here: cancel the order instead.
     """
-    await handlers.charge.undo(transaction_id, key=key)
+    await checkout_step.charge.undo(transaction_id, key=key)
     payment = await queries.find_reversed_payment(transaction_id)
     if payment is None:
         return RefundOut(transaction_id=transaction_id, payment_id="", amount=None)

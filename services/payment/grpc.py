@@ -7,7 +7,7 @@ import grpc
 from dockyard.auth import allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
-from payment import handlers, queries
+from payment import checkout_step, commands, queries
 from shop.fields import CUSTOMER_ID, ID
 from shop.payment.v1 import payment_pb2 as pb
 from shop.payment.v1.payment_pb2_grpc import PaymentServiceServicer
@@ -21,7 +21,7 @@ class PaymentServicer(PaymentServiceServicer):
     @allow_users(PAYMENTS)
     async def OpenAccount(self, request: pb.OpenAccountRequest, context: ServicerContext) -> pb.OpenAccountResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
-        await handlers.open_account(handlers.OpenAccount(request.account_id, request.name), key=key)
+        await commands.open_account(commands.OpenAccount(request.account_id, request.name), key=key)
         return to_message(pb.OpenAccountResponse, account=await queries.get_account(request.account_id))
 
     @allow_users()
@@ -44,10 +44,10 @@ class PaymentServicer(PaymentServiceServicer):
     @allow_users(PAYMENTS)
     async def Charge(self, request: pb.ChargeRequest, context: ServicerContext) -> pb.ChargeResponse:
         card = pb.ChargeCard(account_id=request.account_id, amount=request.amount, card=request.card_token)
-        return pb.ChargeResponse(charged=await handlers.charge_directly(card, transaction_id=request.transaction_id))
+        return pb.ChargeResponse(charged=await commands.charge_directly(card, transaction_id=request.transaction_id))
 
     @allow_users(PAYMENTS)
     async def Refund(self, request: pb.RefundRequest, context: ServicerContext) -> pb.RefundResponse:
-        await handlers.charge.undo(request.transaction_id)
+        await checkout_step.charge.undo(request.transaction_id)
         payment = await queries.find_reversed_payment(request.transaction_id)
         return pb.RefundResponse(refunded=to_message(pb.Refunded, payment))

@@ -15,7 +15,6 @@ from dockyard.participant import ManualActionRequiredError
 from dockyard.resilience import (
     BREAKER_KEY,
     EARLIER_ATTEMPT_IN_DOUBT,
-    BreakerConfig,
     HttpNotDeliveredError,
     retry_after_seconds,
 )
@@ -61,8 +60,6 @@ CLASS_BY_STATUS: Mapping[int, ProviderFailureKind] = {
 }
 CLASS_BY_STATUS_RANGE: Mapping[int, ProviderFailureKind] = {4: ProviderFailureKind.REJECTED}
 
-# The breaker counts customers, not calls: a faulty card fails one customer, an outage fails all.
-BREAKER_CONFIG = BreakerConfig(calls_min=10)
 ATTEMPTS_MAX = 4
 CONNECT_TIMEOUT_SECONDS = 1.0
 # A charge response has about 200 bytes, and a problem response about 300.

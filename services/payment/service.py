@@ -6,8 +6,9 @@ from pathlib import Path
 from pydantic import Field
 
 from dockyard import Service, ServiceContext, ServiceSettings
+from payment.circuit_breaker import BREAKER_CONFIG
 from payment.models import Base
-from payment.provider import BREAKER_CONFIG, PaymentProvider
+from payment.provider import PaymentProvider
 from shop.envelope_encryption import KEY_PATTERN, EnvelopeDecryptor, EnvelopeEncryptor
 from shop.fields import WEBHOOK_SECRET_PATTERN
 from shop.request_limits import APP_OPTIONS, JSON_LIMITS

@@ -15,7 +15,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 from dockyard import InvalidRequestError, Transaction, UnauthenticatedError
 from dockyard.resilience import RateLimitPolicy
 from dockyard.validation import IDEMPOTENCY_KEY
-from payment.handlers import charge
+from payment.checkout_step import charge
 from payment.models import Payment
 from payment.service import service
 from shop.fields import ID

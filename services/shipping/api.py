@@ -9,7 +9,7 @@ from pydantic import Field
 from dockyard import IdempotencyKey, authenticate
 from dockyard.grpc import to_message
 from dockyard.http import RequestBody, ResponseBody, StrictJsonRoute
-from shipping import handlers, queries
+from shipping import checkout_step, commands, queries
 from shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, ZONES_MAX, ShipmentStatus
 from shop.fields import ID, TEXT, Zone, generated_id_field
 from shop.schemas import PAGE_SIZE, AddressIn, NewTransactionId, PageSize, PageToken, TransactionId
@@ -82,7 +82,7 @@ class BookingCancellationOut(ResponseBody):
 @router.post("/carriers", status_code=201, dependencies=[CARRIER_STAFF])
 async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
     """Create a carrier, or update its name and its daily parcel capacity in each destination zone listed."""
-    await handlers.create_carrier(to_message(shipping_pb2.Carrier, body), key=key)
+    await commands.create_carrier(to_message(shipping_pb2.Carrier, body), key=key)
     return CarrierOut.model_validate(body)
 
 
@@ -97,7 +97,7 @@ async def list_carriers(page_size: PageSize = PAGE_SIZE, page_token: PageToken =
 async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
     """Book a shipment on the earliest day on which a carrier has capacity for the address's zone."""
     request = to_message(shipping_pb2.BookShipment, body)
-    booking = await handlers.book(request, transaction_id=body.transaction_id, key=key)
+    booking = await checkout_step.book(request, transaction_id=body.transaction_id, key=key)
     return await get_shipment(booking.shipment_id)
 
 
@@ -110,7 +110,7 @@ async def get_shipment(shipment_id: ShipmentId) -> ShipmentOut:
 @router.post("/shipments/{shipment_id}/dispatch", dependencies=[DISPATCH_STAFF])
 async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> ShipmentOut:
     """Hand a shipment over to its carrier. Its order must be confirmed first."""
-    await handlers.dispatch(handlers.Dispatch(shipment_id), key=key)
+    await commands.dispatch(commands.Dispatch(shipment_id), key=key)
     return await get_shipment(shipment_id)
 
 
@@ -121,7 +121,7 @@ async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> 
     If the transaction has not booked a shipment yet, a later booking for it is rejected. An order's booking
     cannot be cancelled here: cancel the order instead.
     """
-    booking = await handlers.book.undo(transaction_id, key=key)
+    booking = await checkout_step.book.undo(transaction_id, key=key)
     return BookingCancellationOut(transaction_id=transaction_id, shipment_id=booking.shipment_id if booking else "")
 
 

@@ -7,7 +7,7 @@ import grpc
 from dockyard.auth import allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
-from shipping import handlers, queries
+from shipping import checkout_step, commands, queries
 from shipping.domain import ShipmentStatus
 from shop.fields import ID
 from shop.schemas import resolve_page_size
@@ -24,7 +24,7 @@ class ShippingServicer(ShippingServiceServicer):
         self, request: pb.CreateCarrierRequest, context: ServicerContext
     ) -> pb.CreateCarrierResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
-        await handlers.create_carrier(request.carrier, key=key)
+        await commands.create_carrier(request.carrier, key=key)
         return pb.CreateCarrierResponse(carrier=request.carrier)
 
     @allow_users(CARRIERS)
@@ -41,13 +41,13 @@ class ShippingServicer(ShippingServiceServicer):
     @allow_users(DISPATCH)
     async def BookShipment(self, request: pb.BookShipmentRequest, context: ServicerContext) -> pb.BookShipmentResponse:
         booking = pb.BookShipment(address=request.address, parcels=request.parcels or 1)
-        return pb.BookShipmentResponse(booked=await handlers.book(booking, transaction_id=request.transaction_id))
+        return pb.BookShipmentResponse(booked=await checkout_step.book(booking, transaction_id=request.transaction_id))
 
     @allow_users(DISPATCH)
     async def CancelBooking(
         self, request: pb.CancelBookingRequest, context: ServicerContext
     ) -> pb.CancelBookingResponse:
-        booking = await handlers.book.undo(request.transaction_id)
+        booking = await checkout_step.book.undo(request.transaction_id)
         return pb.CancelBookingResponse(cancelled=to_message(pb.BookingCancelled, booking))
 
     @allow_users(DISPATCH)
@@ -55,7 +55,7 @@ class ShippingServicer(ShippingServiceServicer):
         self, request: pb.DispatchShipmentRequest, context: ServicerContext
     ) -> pb.DispatchShipmentResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
-        await handlers.dispatch(handlers.Dispatch(ID.check("shipment_id", request.shipment_id)), key=key)
+        await commands.dispatch(commands.Dispatch(ID.check("shipment_id", request.shipment_id)), key=key)
         return pb.DispatchShipmentResponse(shipment=await _get_shipment(request.shipment_id))
 
 

@@ -42,6 +42,11 @@ VIOLATIONS = {
         *((f"{importer}.injected", f"{other}.main") for importer, other in pairwise([*SERVICES, SERVICES[0]])),
         ("shop.injected", "order.main"),
     ],
+    "order-layers": [
+        ("order.write.injected", "order.read.queries"),
+        ("order.read.injected", "order.write.commands"),
+        ("order.checkout.injected", "order.api.rest"),
+    ],
     "framework-layers": [
         *((f"dockyard.{lower}.injected", f"dockyard.{higher}") for lower, higher in pairwise(LAYERS)),
         ("dockyard.http.injected", "dockyard.grpc"),

@@ -10,7 +10,7 @@ from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from lab.shop_audit import audit_databases
-from order.admission import LAG_SECONDS_MAX
+from order.limits.backpressure import LAG_SECONDS_MAX
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient

@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
-import order.saga  # noqa: F401  (it declares the last step of ERASURE)
+import order.checkout.coordinator  # noqa: F401  (it declares the last step of ERASURE)
 from dockyard.context.framework_context import commit_failpoints
 from dockyard.erasure.eraser import erasure_failpoints
 from dockyard.saga.builder import compile_saga

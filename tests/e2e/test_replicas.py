@@ -10,7 +10,7 @@ from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from lab.shop_audit import audit_databases
-from order.saga import CHECKOUT_SAGAS
+from order.checkout.coordinator import CHECKOUT_SAGAS
 from shop.service_names import PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from inventory.main import service as inventory
-from inventory.products import list_products
+from inventory.queries import list_products
 from shipping.main import service as shipping
 from shipping.queries import list_carriers
 from shop.service_names import SERVICE_NAMES

@@ -60,6 +60,10 @@ class CallPolicy:
         """The time until the current request's deadline. It is negative after that, and infinite without one."""
         return current_request().deadline - self._clock.monotonic()
 
+    def check_breaker(self) -> None:
+        """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
+        self._breaker.check()
+
     async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
         """Call a dependency once, through the bulkhead and the circuit breaker. A critical request bypasses both.
 

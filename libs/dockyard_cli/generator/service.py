@@ -46,7 +46,8 @@ class NewService:
     def render(self, system: System, source: Path) -> dict[Path, str]:
         """Return the service's files, with its package in the directory `source`."""
         root, package, api = Path(system.root), source / self.name, GRPC_APIS[self.role]
-        modules = ["models.py", "handlers.py", "api.py"]
+        handlers = "commands" if self.role == COORDINATOR else "saga_step"
+        modules = ["models.py", f"{handlers}.py", "api.py"]
         modules += ["saga.py"] if self.role == COORDINATOR else []
         modules += ["grpc.py"] if self.grpc else []
         templates = {
@@ -64,6 +65,7 @@ class NewService:
             "hyphenated": self.name.replace("_", "-"),
             "grpc": self.grpc,
             "api": api,
+            "handlers": handlers,
             "contracts": system.contracts,
         }
         return {package / "__init__.py": ""} | {path: render(name, **values) for path, name in templates.items()}

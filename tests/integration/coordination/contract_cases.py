@@ -23,8 +23,8 @@ from dockyard.saga.remote_participant import MODES_TO_PROTO
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
+from order.checkout.orchestrated import CHECKOUT, CheckoutInput
 from order.domain import Address, OrderLine
-from order.saga import CHECKOUT, CheckoutInput
 from shop.checkout_steps import PARTICIPANTS, STEPS
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2

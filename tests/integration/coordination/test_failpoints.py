@@ -15,8 +15,8 @@ import pytest
 from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.writer import WAIT_WRITES, saga_failpoints
+from order.checkout.coordinator import CHECKOUT_SAGAS
 from order.domain import ORCHESTRATED, TCC, TWO_PHASE
-from order.saga import CHECKOUT_SAGAS
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS

@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from dockyard import ActionLabels
-from inventory.deductions import LABELS as INVENTORY_LABELS
-from payment.handlers import LABELS as PAYMENT_LABELS
-from shipping.handlers import LABELS as SHIPPING_LABELS
+from inventory.checkout_step import LABELS as INVENTORY_LABELS
+from payment.checkout_step import LABELS as PAYMENT_LABELS
+from shipping.checkout_step import LABELS as SHIPPING_LABELS
 from shop.checkout_steps import STEPS
 from shop.money import Money
 

@@ -17,9 +17,9 @@ from dockyard.http.server import HttpServerOptions
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import published_streams
 from dockyard.resilience import admission
-from order import admission as order_admission
-from order import api_common
+from order.api import ordering
 from order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE, Address, OrderLine, OrderRequest
+from order.limits import admission as order_admission
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
@@ -78,7 +78,7 @@ async def test_two_phase_orders_must_be_switched_on_outside_development(
     request = OrderRequest("ada", (OrderLine("lamp", 1),), Address(**ADDRESS), TWO_PHASE)
     async with open_orders(url, auth_development_key="", auth_issuer="https://127.0.0.1:1", **settings):
         with called_by("ada"):
-            (outcome,) = await together(api_common.place(request, "tok_ok", "key", 0))
+            (outcome,) = await together(ordering.place(request, "tok_ok", "key", 0))
     assert describe(outcome) == code
 
 

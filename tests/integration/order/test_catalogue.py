@@ -9,8 +9,8 @@ import pytest
 import pytest_asyncio
 
 from dockyard.errors import UnavailableError
-from order.catalogue import catalogue
 from order.domain import ORCHESTRATED
+from order.products.catalogue import catalogue
 from shop.events.v1.events_pb2 import ProductListed
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2

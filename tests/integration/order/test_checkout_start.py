@@ -10,11 +10,11 @@ from prometheus_client import REGISTRY
 
 from dockyard import DockyardError, RejectedError, UnavailableError
 from dockyard.db import find_schema_differences
-from order import naive
+from order.checkout import naive
+from order.checkout.coordinator import sagas
 from order.domain import NAIVE, TCC, Order
 from order.models import Base
-from order.publishing import ORDER_DURATION_SECONDS
-from order.saga import sagas
+from order.write.publishing import ORDER_DURATION_SECONDS
 from shop.topics import ORDERS
 from tests.event_delivery import read_outbox
 from tests.integration.order.harness import MIGRATIONS, OrderHarness

@@ -6,7 +6,7 @@ from contextvars import Context
 import pytest
 
 from dockyard import ConflictError
-from order.choreography import checkouts
+from order.checkout.choreographed import checkouts
 from order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE, Order
 from shop.checkout_steps import STEPS
 from shop.events.v1 import events_pb2

@@ -10,8 +10,8 @@ from dockyard import DockyardError
 from dockyard.admin.repair_rules import COMPENSATED_BY_OPERATOR
 from dockyard.admin.saga_timeline import FORCE_CLOSED
 from dockyard.saga.log_entries import FaultKind
-from order.customers import lock_customer
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
+from order.limits.customers import lock_customer
 from payment.domain import CHARGE_BLOCKED
 from payment.provider import DECLINE_CODES, REQUEST_REJECTED
 from tests.conftest import DatabaseFactory

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from dockyard import PendingError
-from order import erasure
+from order.api import erasure
 from order.erasure_saga import EndedOrders, ErasureInput
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders

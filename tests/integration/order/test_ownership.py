@@ -94,7 +94,7 @@ async def test_another_customers_order_looks_like_a_missing_one(
 async def test_the_customer_and_staff_read_and_cancel_an_order(
     orders: OrderHarness, api: OrderApi, user: tuple[str, ...], caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level("INFO", "order.api_common")
+    caplog.set_level("INFO", "order.api.ordering")
     order_id = (await api.rest.place("key")).order_id
 
     assert [status for status, _ in await try_rest_operations(api, order_id, *user)] == [200] * 6 + [202, 404, 404]

@@ -7,9 +7,10 @@ import pytest
 
 from dockyard.handlers.executor import Executor
 from dockyard.idempotency.key_purge import start_key_purge
-from order import api_common, naive
+from order.api import ordering
+from order.checkout import naive
+from order.checkout.coordinator import sagas
 from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
-from order.saga import sagas
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import ADDRESS, MIGRATIONS, OrderHarness, open_orders
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -17,7 +18,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 async def place(key: str, wait_seconds: float = 0) -> Order:
     request = OrderRequest("ada", (OrderLine("lamp", 1),), ADDRESS, ORCHESTRATED)
-    return (await api_common.place(request, "tok_ok", key, wait_seconds)).order
+    return (await ordering.place(request, "tok_ok", key, wait_seconds)).order
 
 
 async def test_an_expired_key_is_kept_until_its_order_is_decided(orders: OrderHarness) -> None:

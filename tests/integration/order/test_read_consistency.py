@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from order.domain import TCC, Order
-from order.read_model import order_view
+from order.read.projection import order_view
 from order.schemas import OrderOut
 from shop.events.v1.events_pb2 import ShipmentDispatched
 from shop.topics import SHIPMENTS

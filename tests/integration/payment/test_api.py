@@ -11,7 +11,7 @@ from dockyard.grpc.client import call_unary
 from dockyard.http import encode_page_token
 from dockyard.idempotency.key_purge import start_action_key_purge, start_key_purge
 from dockyard.v1 import participant_pb2
-from payment import handlers
+from payment import checkout_step
 from payment.domain import derive_payment_id
 from payment.models import Base
 from payment.service import MIGRATIONS, service
@@ -147,7 +147,7 @@ async def test_decline_is_replayed_on_retry(payment: PaymentApiClients, card: st
     for _ in range(2):
         assert parse_problem(await post(payment, "/v1/payments", payment_body(card))) == (409, code)
     with called_by("ada"):
-        transaction_id = handlers.charge.transaction_id_for("k")
+        transaction_id = checkout_step.charge.transaction_id_for("k")
     declined = await payment.http.get(f"/v1/payments/{derive_payment_id(transaction_id, 'charge')}")
     assert (declined.json()["status"], declined.json()["decline_code"]) == ("declined", code)
     refund = await post(payment, f"/v1/transactions/{transaction_id}/refund", key="r")

@@ -5,8 +5,8 @@ import pytest
 
 from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
+from payment.checkout_step import charge
 from payment.domain import derive_payment_id
-from payment.handlers import charge
 from payment.main import service
 from payment.service import MIGRATIONS
 from shop.events.v1 import events_pb2

@@ -15,8 +15,9 @@ from dockyard.participant import ManualActionRequiredError
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.http_client import ResilientHttpClient
+from payment.circuit_breaker import BREAKER_CONFIG
 from payment.domain import derive_payment_id
-from payment.provider import ATTEMPTS_MAX, BREAKER_CONFIG, RESPONSE_BYTES_MAX, PaymentProvider
+from payment.provider import ATTEMPTS_MAX, RESPONSE_BYTES_MAX, PaymentProvider
 from psp.domain import SimulatedBehaviour, choose_behaviour
 from shop.kernel.v1.kernel_pb2 import Money
 from shop.payment.v1.payment_pb2 import Charged

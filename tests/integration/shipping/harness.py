@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from dockyard.idempotency.barrier import Operation
-from shipping import handlers
+from shipping import commands
 from shipping.main import service
 from shop.actions import BOOK_SHIPMENT
 from shop.events.v1.events_pb2 import OrderConfirmed
@@ -37,7 +37,7 @@ async def open_shipping(make_database: DatabaseFactory) -> AsyncIterator[Running
 
 async def set_capacity(carrier_id: str, **parcels_per_day: int) -> None:
     zones = [ZoneCapacity(zone=zone, parcels_per_day=parcels) for zone, parcels in parcels_per_day.items()]
-    await handlers.create_carrier(Carrier(carrier_id=carrier_id, name=carrier_id.title(), zones=zones), key=None)
+    await commands.create_carrier(Carrier(carrier_id=carrier_id, name=carrier_id.title(), zones=zones), key=None)
 
 
 def address(zone: str = "DE") -> Address:

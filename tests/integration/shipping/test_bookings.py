@@ -10,7 +10,7 @@ from dockyard.context.unit_of_work import open_unit
 from dockyard.db import find_schema_differences
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
-from shipping.handlers import Dispatch, dispatch
+from shipping.commands import Dispatch, dispatch
 from shipping.main import service
 from shipping.models import Base
 from shop.actions import BOOK_SHIPMENT

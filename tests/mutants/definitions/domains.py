@@ -12,7 +12,7 @@ MUTANTS = (
     ),
     Mutant(
         "a late compensation returns stock twice",
-        "services/inventory/deductions.py",
+        "services/inventory/checkout_step.py",
         'filter_by(transaction_id=tx.id, status="deducted")',
         "filter_by(transaction_id=tx.id)",
         (
@@ -154,7 +154,7 @@ MUTANTS = (
     ),
     Mutant(
         "the checkout charges the wrong amount",
-        "services/order/saga.py",
+        "services/order/checkout/orchestrated.py",
         "lines, order.total, ",
         "lines, order.lines[0].unit_price or order.total, ",
         ("tests/integration/order/test_checkout_start.py",),

@@ -7,14 +7,14 @@ CUSTOMER_LIMIT_TESTS = "tests/integration/order/test_customer_limits.py"
 MUTANTS = (
     Mutant(
         "an order is not counted for its customer",
-        "services/order/customers.py",
+        "services/order/limits/customers.py",
         "tx.defer(_save, self)",
         "pass",
         (f"{CUSTOMER_LIMIT_TESTS}::test_concurrent_orders_on_two_replicas_stop_exactly_at_the_limit",),
     ),
     Mutant(
         "unfinished orders do not count as possible failures",
-        "services/order/customers.py",
+        "services/order/limits/customers.py",
         "min(unfinished_max, failed_max - len(self.failure_expiries))",
         "unfinished_max",
         (f"{CUSTOMER_LIMIT_TESTS}::test_every_kind_of_failure_counts_until_it_expires",),

@@ -15,14 +15,14 @@ MUTANTS = (
     ),
     Mutant(
         "a charge that the customer has confirmed counts as unconfirmed",
-        "services/payment/handlers.py",
+        "services/payment/three_d_secure.py",
         "if not await provider().is_confirmed(charged):",
         "if True:",
         (f"{TESTS}::test_each_path_has_its_outcome",),
     ),
     Mutant(
         "a waiting order keeps its admission slot",
-        "services/order/admission.py",
+        "services/order/limits/admission.py",
         "if not order.is_in_progress:",
         "if order.is_decided:",
         (f"{TESTS}::test_waiting_orders_do_not_close_the_shop",),

@@ -5,7 +5,10 @@ from dataclasses import replace
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.definition import RemoteActivity, SagaPlan, Step, StepKind
-from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+from order.checkout.cancellation import CANCELLATION
+from order.checkout.orchestrated import CHECKOUT
+from order.checkout.tcc import CHECKOUT_TCC
+from order.checkout.two_phase import CHECKOUT_TWO_PHASE
 from tests.unit.checkout_model_checking.network_model import PARTICIPANTS
 
 

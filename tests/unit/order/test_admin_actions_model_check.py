@@ -22,7 +22,10 @@ from dockyard.saga.definition import Decision, Step, StepKind
 from dockyard.saga.log import SagaInstance, StoredSaga
 from dockyard.saga.log_entries import AnyLogEntry, CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
-from order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+from order.checkout.cancellation import CANCELLATION
+from order.checkout.orchestrated import CHECKOUT
+from order.checkout.tcc import CHECKOUT_TCC
+from order.checkout.two_phase import CHECKOUT_TWO_PHASE
 from tests.unit.saga.model_checker import (
     DONE,
     PARKED,

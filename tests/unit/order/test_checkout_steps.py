@@ -7,7 +7,8 @@ import pytest
 from dockyard import InvalidRequestError
 from dockyard.payloads import Codec
 from dockyard.saga.builder import compile_saga
-from order.saga import CANCELLATION, CHECKOUT
+from order.checkout.cancellation import CANCELLATION
+from order.checkout.orchestrated import CHECKOUT
 from shop.checkout_events import to_timestamp
 from shop.checkout_steps import STEPS
 from shop.events.v1.events_pb2 import Checkout

@@ -14,7 +14,7 @@ import pytest
 from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.log_entries import AnyLogEntry
 from dockyard.saga.state_machine import DoStepInstruction, UndoStepInstruction, fold, next_instructions
-from order.saga import sagas
+from order.checkout.coordinator import sagas
 
 RECORDED_LOGS = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
 

@@ -15,7 +15,7 @@ from dockyard.saga.log_entries import (
     TakenOver,
     UndoDecided,
 )
-from order.redaction import hide_internal_details
+from order.read.redaction import hide_internal_details
 
 
 def test_only_the_names_and_notes_of_operators_are_hidden() -> None:

@@ -25,7 +25,7 @@ from dockyard.saga.builder import compile_saga
 from dockyard.saga.definition import Decision, SagaPlan
 from dockyard.saga.log_entries import AnyLogEntry, StepPending, Suspended, TakenOver, WokeUp
 from dockyard.saga.state_machine import DoStepInstruction, ExecutorInstruction, SagaState, WriteLogInstruction
-from order.saga import CHECKOUT
+from order.checkout.orchestrated import CHECKOUT
 from tests.conftest import EXPLORED
 from tests.fakes.saga_waits import TIMEOUT, WaitRow
 from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore

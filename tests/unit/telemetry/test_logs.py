@@ -37,13 +37,13 @@ def logs() -> Iterator[CapturedLogs]:
 
 
 def test_log_line_has_timestamp_level_service_logger_and_message(logs: CapturedLogs) -> None:
-    get_logger("order.handlers").info("order %s placed", "ord_1")
+    get_logger("order.write.commands").info("order %s placed", "ord_1")
     line = logs.one()
     assert line.pop("ts").endswith("+00:00")
     assert line == {
         "level": "INFO",
         "service": "order",
-        "logger": "order.handlers",
+        "logger": "order.write.commands",
         "message": "order ord_1 placed",
     }
 

@@ -1,4 +1,4 @@
-"""The action that deducts stock for a checkout."""
+"""The inventory service's step of a checkout: the deduction and its compensation, and then try, confirm and cancel."""
 
 from collections.abc import Collection, Sequence
 
@@ -30,6 +30,11 @@ async def deduct_stock(tx: Transaction, request: DeductStock) -> StockDeducted:
     return await _add_deduction(tx, request.lines, domain.DEDUCT, "deducted")
 
 
+@deduct_stock.compensate
+async def restock(tx: Transaction, deducted: StockDeducted) -> None:
+    await _change_deduction(tx, deducted.lines, domain.RESTOCK, "restocked")
+
+
 @deduct_stock.try_
 async def hold_stock(tx: Transaction, request: DeductStock) -> StockDeducted:
     return await _add_deduction(tx, request.lines, domain.HOLD, "held")
@@ -43,11 +48,6 @@ async def sell_held_stock(tx: Transaction, held: StockDeducted) -> None:
 @deduct_stock.cancel
 async def release_held_stock(tx: Transaction, held: StockDeducted) -> None:
     await _change_deduction(tx, held.lines, domain.RELEASE, "restocked")
-
-
-@deduct_stock.compensate
-async def restock(tx: Transaction, deducted: StockDeducted) -> None:
-    await _change_deduction(tx, deducted.lines, domain.RESTOCK, "restocked")
 
 
 @deduct_stock.prefetch

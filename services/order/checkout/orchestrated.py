@@ -1,8 +1,4 @@
-"""The order service's sagas: the checkout (as a saga, as TCC and as a two-phase commit) and the cancellation.
-
-`undo` sends the keys of the checkout's steps, so a failed checkout and a cancellation cannot both refund the same
-order. See docs/coordination.md.
-"""
+"""The checkout as an orchestrated saga: the order service calls each step, and compensates them after a rejection."""
 
 from collections.abc import Sequence
 from typing import Any, Self
@@ -12,11 +8,9 @@ import msgspec
 from dockyard import Saga, SagaRun, Transaction
 from dockyard.grpc import to_message
 from dockyard.saga import PendingStep
-from order.admin import UncoordinatedCheckouts
-from order.customers import is_too_large_to_wait
-from order.domain import ORCHESTRATED, TCC, TWO_PHASE, ErasableAddress, Order, OrderLine
-from order.erasure_saga import ERASURE, ErasureInput, record_progress
-from order.service import orders, service
+from order.domain import ErasableAddress, Order, OrderLine
+from order.limits.customers import is_too_large_to_wait
+from order.service import orders
 from shop.actions import BOOK_SHIPMENT, CHARGE, CONFIRMATION_URL, DEDUCT_STOCK
 from shop.inventory.v1.inventory_pb2 import DeductStock
 from shop.money import Money
@@ -49,10 +43,6 @@ class CheckoutInput(msgspec.Struct, frozen=True):
 
     def shipment_request(self) -> BookShipment:
         return to_message(BookShipment, address=self.ship_to, parcels=1)
-
-
-class CancellationInput(msgspec.Struct, frozen=True):
-    """The input of a cancellation, which needs only the order id in the saga's id."""
 
 
 CHECKOUT = Saga(
@@ -95,35 +85,3 @@ async def reject_order(tx: Transaction, run: SagaRun[CheckoutInput]) -> None:
 @CHECKOUT.prefetch
 async def load_orders(tx: Transaction, runs: Sequence[SagaRun[Any]]) -> None:
     await orders.prefetch(tx, [run.id for run in runs])
-
-
-# TCC reserves at all participants at once. The effects that a customer sees happen only after the decision.
-CHECKOUT_TCC = CHECKOUT.as_tcc(parallel=True)
-CHECKOUT_TWO_PHASE = CHECKOUT.as_two_phase()
-# The coordination modes that run as sagas. Choreographed and naive checkouts have no coordinator.
-CHECKOUT_SAGAS = {ORCHESTRATED: CHECKOUT, TCC: CHECKOUT_TCC, TWO_PHASE: CHECKOUT_TWO_PHASE}
-
-CANCELLATION = Saga("cancellation", input=CancellationInput, first_step="request-cancel")
-# Rejected if the parcel has been dispatched. The cancellation then fails and the order is kept.
-CANCELLATION.undo(BOOK_SHIPMENT, name="cancel-booking", pivot=True)
-CANCELLATION.undo(CHARGE, name="refund")
-CANCELLATION.undo(DEDUCT_STOCK, name="restock")
-
-
-@CANCELLATION.local()
-async def mark_cancelled(tx: Transaction, run: SagaRun[CancellationInput]) -> None:
-    (await tx.load(Order, run.id)).cancel(tx.now)
-
-
-@CANCELLATION.on_failure
-async def reject_cancel(tx: Transaction, run: SagaRun[CancellationInput]) -> None:
-    (await tx.load(Order, run.id)).reject_cancel(run.failure.code, run.failure.message, tx.now)
-
-
-@ERASURE.local()
-async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
-    if next_saga := await record_progress(tx, run):
-        sagas.start(tx, ERASURE, *next_saga)
-
-
-sagas = service.coordinator(*CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, transactions=UncoordinatedCheckouts())

@@ -11,13 +11,14 @@ from dockyard import RecordedEvent
 from dockyard.auth import allow_anyone, allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
-from order import api_common, erasure, read_model
-from order.availability import availability
+from order.api import erasure, ordering
+from order.api.watching import follow_order, stream_slot
 from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest
-from order.ownership import get_accessible_order
+from order.products.availability import availability
+from order.read import queries
+from order.read.ownership import get_accessible_order
 from order.schemas import DEFAULT_CANCEL_REASON, parse_position, validate_timestamp, validate_version
 from order.service import service
-from order.watching import follow_order, stream_slot
 from shop.customers import current_customer_id
 from shop.fields import ADDRESS_FIELDS, CUSTOMER_ID, ID, invalid_field_error
 from shop.order.v1 import erasure_pb2, erasure_pb2_grpc, order_pb2, order_pb2_grpc, products_pb2, products_pb2_grpc
@@ -38,14 +39,14 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
             current_customer_id(), lines, Address(**address), request.coordination or ORCHESTRATED
         )
         card_token, (key, wait_seconds) = ID.check("card_token", request.card_token), _write_options(request)
-        async with api_common.use_order_quota(key):
-            order, _ = await api_common.place(order_request, card_token, key, wait_seconds)
+        async with ordering.use_order_quota(key):
+            order, _ = await ordering.place(order_request, card_token, key, wait_seconds)
         return order_pb2.PlaceOrderResponse(**_with_position(order))
 
     @allow_users()
     async def CancelOrder(self, request: order_pb2.CancelOrderRequest, context: Any) -> order_pb2.CancelOrderResponse:
         order_id, reason = ID.check("order_id", request.order_id), request.reason or DEFAULT_CANCEL_REASON
-        order = await api_common.cancel(order_id, reason, *_write_options(request))
+        order = await ordering.cancel(order_id, reason, *_write_options(request))
         return order_pb2.CancelOrderResponse(**_with_position(order))
 
     @allow_users()
@@ -53,17 +54,17 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         order_id = ID.check("order_id", request.order_id)
         match request.WhichOneof("as_of"):
             case "version":
-                past = await read_model.get_past_order(order_id, version=validate_version(request.version))
+                past = await queries.get_past_order(order_id, version=validate_version(request.version))
             case "time":
-                past = await read_model.get_past_order(order_id, time=_parse_timestamp(request.time))
+                past = await queries.get_past_order(order_id, time=_parse_timestamp(request.time))
             case _:
-                order, position = await read_model.get_order(order_id, parse_position(request.after))
+                order, position = await queries.get_order(order_id, parse_position(request.after))
                 return to_message(order_pb2.GetOrderResponse, order=order, position=str(position))
         return order_pb2.GetOrderResponse(**_with_position(past))
 
     @allow_users()
     async def ListOrders(self, request: order_pb2.ListOrdersRequest, context: Any) -> order_pb2.ListOrdersResponse:
-        page, position = await read_model.list_orders(
+        page, position = await queries.list_orders(
             request.customer_id, resolve_page_size(request.page_size), request.page_token, parse_position(request.after)
         )
         return to_message(order_pb2.ListOrdersResponse, page, position=str(position))
@@ -72,7 +73,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     async def GetOrderHistory(
         self, request: order_pb2.GetOrderHistoryRequest, context: Any
     ) -> order_pb2.GetOrderHistoryResponse:
-        history = await read_model.get_history(ID.check("order_id", request.order_id))
+        history = await queries.get_history(ID.check("order_id", request.order_id))
         events = [_to_history_event(event) for event in history]
         return order_pb2.GetOrderHistoryResponse(events=events, position=str(history[-1].position))
 
@@ -92,7 +93,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     async def GetOrderTimeline(
         self, request: order_pb2.GetOrderTimelineRequest, context: Any
     ) -> order_pb2.GetOrderTimelineResponse:
-        timeline, position = await read_model.get_timeline(ID.check("order_id", request.order_id))
+        timeline, position = await queries.get_timeline(ID.check("order_id", request.order_id))
         return to_message(order_pb2.GetOrderTimelineResponse, timeline, position=str(position))
 
 

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 from dockyard import OverloadedError, RecordedEvent
 from dockyard.auth import current_caller
-from order.ownership import is_staff
-from order.redaction import hide_internal_message
+from order.read.ownership import is_staff
+from order.read.redaction import hide_internal_message
 from order.service import orders, service
 
 RETRY_AFTER_SECONDS = 5.0

@@ -9,8 +9,8 @@ from dockyard import ConflictError, Transaction, UnavailableError
 from dockyard.grpc import to_message
 from dockyard.saga import Failure
 from order import domain
-from order.customers import is_too_large_to_wait
 from order.domain import Order
+from order.limits.customers import is_too_large_to_wait
 from order.service import orders, service
 from shop.checkout_events import to_timestamp
 from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT

@@ -1,6 +1,6 @@
 """The write side: the commands that place and cancel an order, and the subscriber that marks it as shipped.
 
-The APIs call them through `order.api_common`, which adds the limits.
+The APIs call them through `order.api.ordering`, which adds the limits.
 """
 
 import logging
@@ -13,15 +13,17 @@ from sqlalchemy import select
 
 from dockyard import RejectedError, Transaction
 from dockyard.telemetry import record_error
-from order import choreography, naive
-from order.admission import admit_order
-from order.catalogue import get_prices, load_products
-from order.choreography import checkouts
-from order.customers import lock_customer, lock_customers
+from order.checkout import choreographed, naive
+from order.checkout.cancellation import CANCELLATION, CancellationInput
+from order.checkout.choreographed import checkouts
+from order.checkout.coordinator import CHECKOUT_SAGAS, sagas
+from order.checkout.orchestrated import CheckoutInput
 from order.domain import CANCEL_REQUESTED, CHOREOGRAPHED, NAIVE, Order, OrderRequest, OrderStatus
+from order.limits.admission import admit_order
+from order.limits.customers import lock_customer, lock_customers
 from order.models import OrderRow, Product
-from order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, CheckoutInput, sagas
-from order.service import orders, service
+from order.products.catalogue import get_prices, load_products
+from order.service import service
 from shop.events.v1.events_pb2 import ShipmentDispatched
 from shop.topics import SHIPMENTS
 
@@ -68,7 +70,7 @@ async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
 
 def _start_checkout(tx: Transaction, order: Order, card: str) -> None:
     if order.coordination == CHOREOGRAPHED:
-        choreography.start_checkout(tx, order, card)
+        choreographed.start_checkout(tx, order, card)
     elif order.coordination == NAIVE:
         naive.start_checkout(tx, order, card)
     else:
@@ -92,16 +94,14 @@ async def cancel_order(tx: Transaction, request: CancelRequest) -> OrderVersion:
     return OrderVersion(order.id, order.version)
 
 
-@service.subscribe_batch(SHIPMENTS, ShipmentDispatched)
-async def mark_shipped(batch: Sequence[tuple[Transaction, ShipmentDispatched]]) -> None:
-    await orders.prefetch(batch[0][0], [event.order_id for _, event in batch])
-    for tx, event in batch:
-        order = await tx.load(Order, event.order_id)
-        try:
-            order.ship(event.shipment_id, event.at.ToDatetime(tzinfo=UTC))
-        except RejectedError as error:
-            extra = {"order_id": order.id, "code": error.code}
-            log.warning("shipment dispatched for an order that is not confirmed", extra=extra)
+@service.subscribe(SHIPMENTS, ShipmentDispatched)
+async def mark_shipped(tx: Transaction, event: ShipmentDispatched) -> None:
+    order = await tx.load(Order, event.order_id)
+    try:
+        order.ship(event.shipment_id, event.at.ToDatetime(tzinfo=UTC))
+    except RejectedError as error:
+        extra = {"order_id": order.id, "code": error.code}
+        log.warning("shipment dispatched for an order that is not confirmed", extra=extra)
 
 
 # Tuning and retention. A service works without these hooks.

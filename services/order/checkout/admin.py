@@ -12,10 +12,10 @@ from sqlalchemy import ColumnElement, false, or_, select
 
 from dockyard import NotFoundError, format_error
 from dockyard.admin import DistributedTransactionQuery, DistributedTransactionSummary, Timeline
+from order.checkout.timeline import NAIVE_ABANDONED, build_timeline, has_confirmation
 from order.domain import ABANDONED_AFTER_SECONDS, NAIVE, Order, OrderStatus
 from order.models import OrderRow
 from order.service import orders, service
-from order.timeline import NAIVE_ABANDONED, build_timeline, has_confirmation
 
 
 class UncoordinatedCheckouts:

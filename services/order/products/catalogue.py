@@ -38,7 +38,8 @@ async def get_prices(tx: Transaction, skus: Iterable[str]) -> dict[str, Money]:
 
 @service.subscribe_batch(CATALOGUE, ProductListed)
 async def on_products_listed(batch: Sequence[tuple[Transaction, ProductListed]]) -> None:
-    await upsert_products(batch[0][0].session, [product for _, product in batch])
+    tx, _ = batch[0]  # The events of a batch share one session.
+    await upsert_products(tx.session, [product for _, product in batch])
 
 
 async def upsert_products(session: AsyncSession, products: Iterable[ProductListed | inventory_pb2.Product]) -> None:

@@ -1,4 +1,4 @@
-"""The limits on new orders: a rate limit per customer, and admission control.
+"""Admission control, which limits the orders in flight.
 
 An order holds its admission slot from before it is stored until its checkout ends or waits for the customer. See
 ADR 10.
@@ -7,37 +7,13 @@ ADR 10.
 import asyncio
 
 from dockyard import ConflictError, ServiceContext, Transaction, UnavailableError
-from dockyard.auth import current_caller
-from dockyard.resilience import RateLimitPolicy
-from order.customers import lock_customer
 from order.domain import Order, OrderStatus
+from order.limits.backpressure import LAG_SECONDS_MAX
+from order.limits.customers import lock_customer
 from order.service import orders, service
-from shop.scopes import GUEST
-from shop.topics import CHECKOUTS
 
-RATE_LIMIT_WINDOW_SECONDS = 10
-GUEST_RATE = RateLimitPolicy("guest-orders", 5, 30)
 # A slot expires after this many times the latency target, so there is no need to follow its checkout any longer.
 SLOT_EXPIRY_FACTOR = 2
-
-# Maximum lag per component before backpressure rejects new orders. A checkout takes a second or two unless a
-# participant is unavailable. Messages are retained until consumed: at 500 orders per second, five minutes of them are a
-# few hundred megabytes.
-STALL_SECONDS_MAX, MESSAGE_LAG_SECONDS_MAX = 8.0, 300.0
-LAG_SECONDS_MAX = {
-    **{f"stalled sagas {saga}": STALL_SECONDS_MAX for saga in ("checkout", "checkout-tcc", "checkout-twophase")},
-    "outbox": MESSAGE_LAG_SECONDS_MAX,
-    # The export to Kafka is not listed, because orders must continue during an outage of Kafka.
-    "consumer shipping-orders": MESSAGE_LAG_SECONDS_MAX,
-    **{f"consumer {subscriber}-{CHECKOUTS.name}": MESSAGE_LAG_SECONDS_MAX for subscriber in CHECKOUTS.subscribers},
-}
-
-
-def order_rate() -> RateLimitPolicy:
-    """Return the number of orders that the caller may place per window."""
-    if current_caller().has_scope(GUEST):
-        return GUEST_RATE
-    return RateLimitPolicy("orders", service.settings.rate_limit_orders_per_10s, RATE_LIMIT_WINDOW_SECONDS)
 
 
 service.admission_control(

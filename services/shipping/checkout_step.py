@@ -1,27 +1,21 @@
-"""The writes of the shipping service: its step of a checkout, its own commands, and its reaction to orders."""
+"""The shipping service's step of a checkout: the booking and its compensation, and then try, confirm and cancel."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import date
 from itertools import product
 
-from sqlalchemy import func, select, update
-from sqlalchemy.dialects.postgresql import insert
+from sqlalchemy import select
 
-from dockyard import ActionLabels, ExecutionMode, InvalidRequestError, NotFoundError, Transaction
-from dockyard.erasure import ErasureRequest
+from dockyard import ActionLabels, ExecutionMode, InvalidRequestError, Transaction
 from dockyard.grpc import to_message
 from shipping import domain
 from shipping.domain import ShipmentStatus
-from shipping.models import CapacityDay, Carrier, CarrierZone, Shipment
+from shipping.models import CapacityDay, CarrierZone, Shipment
 from shipping.service import service
 from shop.actions import BOOK_SHIPMENT
-from shop.events.v1.events_pb2 import OrderConfirmed, ShipmentDispatched
 from shop.expired_keys import refuse_expired_key
 from shop.fields import ADDRESS_FIELDS
-from shop.shipping.v1 import shipping_pb2
 from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
-from shop.topics import ORDERS, SHIPMENTS
 
 LABELS = ActionLabels(
     done="shipment booked",
@@ -33,8 +27,6 @@ LABELS = ActionLabels(
     while_held="capacity held",
 )
 
-service.publishes(SHIPMENTS)
-
 
 # All bookings of a zone need the same rows, so they share transactions instead of waiting for each other's locks.
 @service.action(BOOK_SHIPMENT, labels=LABELS, group_commit=True)
@@ -42,6 +34,16 @@ async def book(tx: Transaction, request: BookShipment) -> ShipmentBooked:
     # A prepared shipment is invisible until its transaction commits, which happens only for a confirmed order.
     status = ShipmentStatus.RELEASED if tx.mode is ExecutionMode.PREPARE else ShipmentStatus.BOOKED
     return await _add_shipment(tx, request, status)
+
+
+@book.compensate
+async def cancel(tx: Transaction, booking: ShipmentBooked) -> None:
+    shipment = await tx.session.get_one(Shipment, booking.shipment_id, with_for_update=True)
+    shipment.status = domain.status_after_cancel(shipment.status)
+    await _lock_zones(tx, {shipment.zone})  # Before the day, as a booking does, or the two could deadlock.
+    day_key = (shipment.carrier_id, shipment.zone, shipment.ship_date)
+    day = await tx.session.get_one(CapacityDay, day_key, with_for_update=True)
+    day.booked -= shipment.parcels
 
 
 @book.try_
@@ -56,14 +58,8 @@ async def confirm(tx: Transaction, booking: ShipmentBooked) -> None:
 
 
 @book.cancel
-@book.compensate
-async def cancel(tx: Transaction, booking: ShipmentBooked) -> None:
-    shipment = await tx.session.get_one(Shipment, booking.shipment_id, with_for_update=True)
-    shipment.status = domain.status_after_cancel(shipment.status)
-    await _lock_zones(tx, {shipment.zone})  # Before the day, as a booking does, or the two could deadlock.
-    day_key = (shipment.carrier_id, shipment.zone, shipment.ship_date)
-    day = await tx.session.get_one(CapacityDay, day_key, with_for_update=True)
-    day.booked -= shipment.parcels
+async def release_hold(tx: Transaction, booking: ShipmentBooked) -> None:
+    await cancel(tx, booking)
 
 
 @book.find
@@ -144,59 +140,3 @@ async def _add_shipment(tx: Transaction, request: BookShipment, status: Shipment
 
 def _to_booking(shipment: Shipment) -> ShipmentBooked:
     return to_message(ShipmentBooked, shipment, ship_date=shipment.ship_date.isoformat())
-
-
-@service.subscribe_batch(ORDERS, OrderConfirmed)
-async def release_shipments(batch: Sequence[tuple[Transaction, OrderConfirmed]]) -> None:
-    """Allow the shipments of confirmed orders to be dispatched."""
-    session, order_ids = batch[0][0].session, [tx.id for tx, _ in batch]
-    await session.execute(
-        update(Shipment)
-        .where(Shipment.transaction_id.in_(order_ids), Shipment.status.in_(domain.AWAITING_CONFIRMATION))
-        .values(status=ShipmentStatus.RELEASED)
-    )
-
-
-@service.erasure()
-async def erase_addresses(tx: Transaction, request: ErasureRequest) -> None:
-    """Erase the addresses of a customer's shipments, which are known only by their order ids."""
-    await tx.session.execute(
-        update(Shipment).where(Shipment.transaction_id.in_(request.related_ids)).values(address={})
-    )
-
-
-@dataclass(frozen=True)
-class Dispatch:
-    shipment_id: str
-
-
-@service.command()
-async def dispatch(tx: Transaction, request: Dispatch) -> None:
-    """Hand a confirmed order's shipment to its carrier."""
-    shipment = await tx.session.get(Shipment, request.shipment_id, with_for_update=True)
-    if shipment is None:
-        raise NotFoundError(f"there is no shipment {request.shipment_id}")
-    status = domain.status_after_dispatch(shipment.status)
-    if status != shipment.status:
-        shipment.status = status
-        event = to_message(ShipmentDispatched, shipment, order_id=shipment.transaction_id, at=tx.now)
-        tx.publish(SHIPMENTS, event, key=shipment.transaction_id)
-
-
-@service.command()
-async def create_carrier(tx: Transaction, carrier: shipping_pb2.Carrier) -> None:
-    """Create a carrier, or update its name and daily capacity. Existing bookings stay valid."""
-    capacities = sorted((item.zone, item.parcels_per_day) for item in carrier.zones)
-    domain.check_carrier(carrier.carrier_id, carrier.name, capacities)
-    await tx.session.execute(
-        insert(Carrier)
-        .values(carrier_id=carrier.carrier_id, name=carrier.name)
-        .on_conflict_do_update(index_elements=[Carrier.carrier_id], set_={"name": carrier.name})
-    )
-    for zone, parcels_per_day in capacities:
-        await tx.session.merge(CarrierZone(carrier_id=carrier.carrier_id, zone=zone, parcels_per_day=parcels_per_day))
-        await tx.session.execute(
-            update(CapacityDay)
-            .where(CapacityDay.carrier_id == carrier.carrier_id, CapacityDay.zone == zone)
-            .values(capacity=func.greatest(CapacityDay.booked, parcels_per_day))
-        )

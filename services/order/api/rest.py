@@ -1,6 +1,6 @@
 """The public REST API: placing, reading and cancelling orders, erasing customers, and reading products.
 
-Any user may call the order routes. `order.ownership` decides which orders they find.
+Any user may call the order routes. `order.read.ownership` decides which orders they find.
 """
 
 import json
@@ -17,10 +17,12 @@ from dockyard import IdempotencyKey, RecordedEvent, UnavailableError, anonymous,
 from dockyard.http import StrictJsonRoute, parse_prefer_wait
 from dockyard.request import Priority
 from dockyard.resilience import priority
-from order import api_common, erasure, read_model
-from order.availability import availability
+from order.api import erasure, ordering
+from order.api.watching import follow_order, stream_slot
 from order.domain import Order, OrderRequest, OrderStatus
-from order.ownership import get_accessible_order
+from order.products.availability import availability
+from order.read import queries
+from order.read.ownership import get_accessible_order
 from order.schemas import (
     VERSION_MAX,
     CancelOrderIn,
@@ -37,7 +39,6 @@ from order.schemas import (
     validate_timestamp,
     validate_version,
 )
-from order.watching import follow_order, stream_slot
 from shop.customers import current_customer_id
 from shop.fields import CUSTOMER_ID, ID, Sku, generated_id_field, invalid_field_error
 from shop.schemas import PAGE_SIZE, PageSize, PageToken
@@ -139,8 +140,8 @@ async def place_order(
     """
     order_request = msgspec.convert({**order.model_dump(), "customer_id": current_customer_id()}, OrderRequest)
     # Not a dependency, because FastAPI would run it for an invalid order too, which must use no quota.
-    async with api_common.use_order_quota(key) as quota_headers:
-        placed, is_replay = await api_common.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
+    async with ordering.use_order_quota(key) as quota_headers:
+        placed, is_replay = await ordering.place(order_request, order.card_token, key, parse_prefer_wait(prefer))
     response.headers.update(quota_headers)
     response.headers[REPLAYED_HEADER] = "true" if is_replay else "false"
     response.status_code = 201 if placed.is_decided else 202
@@ -161,7 +162,7 @@ async def cancel_order(
     Returns 200 if the order is cancelled, otherwise 202. With `Prefer: wait=N`, waits up to N seconds for the
     outcome.
     """
-    order = await api_common.cancel(order_id, cancel.reason, key, parse_prefer_wait(prefer))
+    order = await ordering.cancel(order_id, cancel.reason, key, parse_prefer_wait(prefer))
     response.status_code = 200 if order.status is OrderStatus.CANCELLED else 202
     return _respond_to_write(request, response, order)
 
@@ -181,7 +182,7 @@ async def get_order(
         past = await _get_as_of(order_id, as_of)
         order, position = OrderOut.model_validate(past), past.position
     else:
-        order, position = await read_model.get_order(order_id, min_position)
+        order, position = await queries.get_order(order_id, min_position)
     response.headers[POSITION_HEADER] = str(position)
     return order
 
@@ -201,7 +202,7 @@ async def list_orders(
     With the scope `staff:orders`, list the orders of all customers, or of the one in `customer`.
     """
     min_position = parse_position(after)
-    page, position = await read_model.list_orders(
+    page, position = await queries.list_orders(
         customer, page_size, page_token, None if up_to_date else min_position, id_prefix
     )
     response.headers[POSITION_HEADER] = str(position)
@@ -211,7 +212,7 @@ async def list_orders(
 @router.get("/orders/{order_id}/history", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
 async def get_order_history(order_id: OrderId, response: Response) -> OrderHistoryOut:
     """Return all events of an order, oldest first."""
-    history = await read_model.get_history(order_id)
+    history = await queries.get_history(order_id)
     response.headers[POSITION_HEADER] = str(history[-1].position)
     return OrderHistoryOut(order_id=order_id, events=[_to_event_out(event) for event in history])
 
@@ -250,7 +251,7 @@ async def watch_order(
 @router.get("/orders/{order_id}/timeline", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
 async def get_order_timeline(order_id: OrderId, response: Response) -> OrderTimelineOut:
     """Return a timeline of what each service did for an order, and what an unfinished order is waiting for."""
-    timeline, position = await read_model.get_timeline(order_id)
+    timeline, position = await queries.get_timeline(order_id)
     response.headers[POSITION_HEADER] = str(position)
     return timeline
 
@@ -300,12 +301,12 @@ async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
 
 async def _get_as_of(order_id: str, as_of: str) -> Order:
     if as_of.isascii() and as_of.isdecimal():
-        return await read_model.get_past_order(order_id, version=validate_version(int(as_of)))
+        return await queries.get_past_order(order_id, version=validate_version(int(as_of)))
     try:
         time = datetime.fromisoformat(as_of)
     except ValueError:
         raise invalid_field_error("as_of", "must be a version or an ISO 8601 timestamp") from None
-    return await read_model.get_past_order(order_id, time=validate_timestamp(time))
+    return await queries.get_past_order(order_id, time=validate_timestamp(time))
 
 
 def _to_event_out(event: RecordedEvent) -> OrderEventOut:

@@ -8,7 +8,8 @@ from sqlalchemy import column, func, select, text, update
 from dockyard import ExternalCall, NotFoundError, OverloadedError, PendingError, Transaction
 from dockyard.auth import current_caller
 from dockyard.erasure import ErasureRequest
-from order.customers import lock_customer
+from order.api.watching import stream_slot
+from order.checkout.coordinator import sagas
 from order.domain import OrderStatus
 from order.erasure_saga import (
     AWAIT_ORDERS,
@@ -20,12 +21,11 @@ from order.erasure_saga import (
     EndedOrders,
     ErasureInput,
 )
+from order.limits.customers import lock_customer
 from order.models import CustomerRow, Erasure, OrderRow
-from order.read_model import order_view
-from order.saga import sagas
+from order.read.projection import order_view
 from order.schemas import ErasureOut
 from order.service import service
-from order.watching import stream_slot
 from shop.customers import may_access
 from shop.scopes import CUSTOMERS
 from shop.topics import ERASURES, CartsErased

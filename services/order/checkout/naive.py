@@ -16,8 +16,9 @@ from opentelemetry.context import attach
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from dockyard import RejectedError, ServiceContext, Transaction
+from order.checkout.coordinator import sagas
+from order.checkout.orchestrated import CHECKOUT, CheckoutInput
 from order.domain import NAIVE, Order
-from order.saga import CHECKOUT, CheckoutInput, sagas
 from order.service import orders, service
 from shop.payment.v1.payment_pb2 import ChargeCard
 

@@ -1,4 +1,4 @@
-"""The code that the REST and gRPC APIs share around the commands in `handlers`: quotas, admission and waiting."""
+"""The code that the REST and gRPC APIs share around the commands: quotas, admission and waiting."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -10,13 +10,13 @@ from opentelemetry import trace
 from dockyard import IdempotencyKeyReusedError, InDoubtError, InvalidRequestError
 from dockyard.auth import current_caller
 from dockyard.commands import CommandResult
-from order.admission import order_rate
-from order.catalogue import catalogue
-from order.customers import CustomerLimitError
 from order.domain import NAIVE, ORDER_ID_PREFIX, TWO_PHASE, Order, OrderRequest, OrderStatus
-from order.handlers import CancelRequest, NewOrder, OrderVersion, cancel_order, place_order
-from order.ownership import get_accessible_order
+from order.limits.customers import CustomerLimitError
+from order.limits.rate_limit import order_rate
+from order.products.catalogue import catalogue
+from order.read.ownership import get_accessible_order
 from order.service import orders, service
+from order.write.commands import CancelRequest, NewOrder, OrderVersion, cancel_order, place_order
 from shop import span_attributes
 from shop.envelope_encryption import EnvelopeEncryptor
 

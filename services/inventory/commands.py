@@ -1,23 +1,15 @@
-"""The commands and queries for products, which the REST and gRPC APIs share. They use the ORM."""
-
-from collections.abc import Sequence
+"""The inventory service's writes outside a checkout."""
 
 from sqlalchemy import select
 from sqlalchemy.dialects.postgresql import insert
 
-from dockyard import InvalidRequestError, NotFoundError, Transaction
+from dockyard import NotFoundError, Transaction
 from dockyard.grpc import to_message
-from dockyard.http import decode_page_token, encode_page_token
 from inventory.domain import Delivery, NewProduct, NewProducts
 from inventory.models import Product
 from inventory.service import service
 from shop.events.v1.events_pb2 import ProductListed
-from shop.fields import ID
 from shop.topics import CATALOGUE
-
-PAGE_SIZE = 100
-PAGE_SIZE_MAX = 1000
-LOOKUP_SKUS_MAX = 5000
 
 
 @service.command()
@@ -65,32 +57,3 @@ async def receive_stock(tx: Transaction, delivery: Delivery) -> None:
     delivery.check_fits(product.received)
     product.on_hand += delivery.quantity
     product.received += delivery.quantity
-
-
-async def get_product(sku: str) -> Product:
-    """Return a product with its price and stock, or raise `NotFoundError`."""
-    async with service.session() as session:
-        product = await session.get(Product, ID.check("sku", sku))
-    if product is None:
-        raise NotFoundError(f"there is no product {sku}")
-    return product
-
-
-async def get_products(skus: Sequence[str]) -> list[Product]:
-    """Return the products with the given SKUs in that order, omitting unknown ones."""
-    if len(skus) > LOOKUP_SKUS_MAX:
-        raise InvalidRequestError(f"a request can look up at most {LOOKUP_SKUS_MAX} SKUs, not {len(skus)}")
-    async with service.session() as session:
-        rows = await session.scalars(select(Product).where(Product.sku.in_(list(skus))))
-        products = {product.sku: product for product in rows}
-    return [products[sku] for sku in skus if sku in products]
-
-
-async def list_products(page_token: str, page_size: int) -> tuple[list[Product], str]:
-    """Return one page of products in SKU order, and the token of the next page."""
-    after = decode_page_token(page_token, "products", is_key=ID.is_valid)
-    query = select(Product).where(Product.sku > after).order_by(Product.sku).limit(page_size + 1)
-    async with service.session() as session:
-        products = list(await session.scalars(query))
-    page = products[:page_size]
-    return page, encode_page_token(page[-1].sku if len(products) > page_size else "", "products")

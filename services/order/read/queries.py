@@ -1,7 +1,7 @@
-"""The read side (CQRS): the projection that fills `order_view`, and the queries on it.
+"""The queries on the read model. Each finds only the orders that the caller may access.
 
-Each query also returns the event store position that it reflects, and takes one that it must reflect at least
-(read-your-writes). See docs/patterns/cqrs.md. Each finds only the orders that the caller may access.
+Each also returns the event store position that it reflects, and takes one that it must reflect at least
+(read-your-writes).
 """
 
 from collections.abc import Sequence
@@ -10,57 +10,22 @@ from datetime import datetime
 from typing import Any
 
 import msgspec
-from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, insert, literal, select, true, update
+from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, literal, select, true
 from sqlalchemy.orm import aliased
 
 from dockyard import RecordedEvent, UnavailableError
-from dockyard.db import Connection
 from dockyard.http import decode_page_token, encode_page_token
 from dockyard.request import current_request
-from order.choreography import checkouts
-from order.domain import STATUS_AFTER, Order, OrderCancelled, OrderPlaced, OrderRejected, get_payment_confirmation
+from order.checkout.choreographed import checkouts
+from order.checkout.coordinator import sagas
+from order.domain import Order
 from order.models import OrderRow
-from order.ownership import get_accessible_order, is_staff, require_access
-from order.redaction import PARKED_REASON, hide_internal_details, hide_internal_message
-from order.saga import sagas
+from order.read.ownership import get_accessible_order, is_staff, require_access
+from order.read.projection import order_view
+from order.read.redaction import PARKED_REASON, hide_internal_details, hide_internal_message
 from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
 from order.service import orders, service
 from shop.customers import current_customer_id
-
-
-@service.batch_projection(of=Order, tables=[OrderRow])
-async def order_view(connection: Connection, events: Sequence[RecordedEvent]) -> None:
-    """Apply a batch of events with one write per order. Most orders are placed and decided within one batch."""
-    new: dict[str, dict[str, Any]] = {}
-    changed: dict[str, dict[str, Any]] = {}
-    for recorded in events:
-        order_id, event = recorded.aggregate_id, recorded.data
-        if isinstance(event, OrderPlaced):
-            new[order_id] = _initial_columns(event)
-        row = new.get(order_id) or changed.setdefault(order_id, {})
-        row.update(order_id=order_id, version=recorded.version, updated_at=event.at)
-        row["payment_confirmation"] = msgspec.to_builtins(get_payment_confirmation(event))
-        if type(event) in STATUS_AFTER:
-            row["status"] = STATUS_AFTER[type(event)].value
-        if isinstance(event, OrderRejected | OrderCancelled):
-            row["reason"] = event.reason
-    if new:
-        await connection.session.execute(insert(OrderRow), list(new.values()))
-    if changed:
-        await connection.session.execute(update(OrderRow), list(changed.values()))
-
-
-def _initial_columns(event: OrderPlaced) -> dict[str, Any]:
-    return {
-        "customer_id": event.customer_id,
-        "reason": "",
-        "coordination": event.coordination,
-        "lines": msgspec.to_builtins(event.lines),
-        "total_minor": event.total.minor_units,
-        "currency": event.total.currency,
-        "ship_to": msgspec.to_builtins(event.ship_to),
-        "placed_at": event.at,
-    }
 
 
 async def get_order(order_id: str, after: int) -> tuple[OrderOut, int]:

@@ -19,8 +19,6 @@ from shop.money import Money
 
 # Timeout of a call to inventory. The circuit breaker does not count much shorter timeouts as failures.
 INVENTORY_TIMEOUT_SECONDS = 1.1
-# After a failed call, requests are served from the cache, and one request per interval probes inventory.
-PROBE_INTERVAL_SECONDS = 2.0
 REFRESH_INTERVAL_SECONDS = 10.0
 # A larger catalogue is refreshed over several rounds, stalest products first.
 PRODUCTS_PER_REFRESH_MAX = 1000
@@ -75,7 +73,6 @@ class FallbackAvailabilityReader:
         self._inventory = context.grpc_client("inventory")
         self._stub = self._inventory.stub(inventory_pb2_grpc.InventoryServiceStub)
         self._clock = context.clock
-        self._next_probe_at = 0.0
         self._fully_refreshed_at = -math.inf
         self._fetch = context.batched("fetch availability", self._fetch_batch)
         context.add_task(self.run)
@@ -87,16 +84,11 @@ class FallbackAvailabilityReader:
             NotFoundError: If inventory has no such product.
             UnavailableError: If inventory is unavailable and the product is not cached.
         """
-        if self._clock.monotonic() < self._next_probe_at:
-            return await self._load_cached(sku)
-        if self._next_probe_at:
-            self._next_probe_at = self._clock.monotonic() + PROBE_INTERVAL_SECONDS
         try:
+            self._inventory.policy.check_breaker()  # Do not wait behind the batch that is the breaker's trial call.
             product = await self._fetch(sku)
         except (UnavailableError, InDoubtError):
-            self._next_probe_at = self._clock.monotonic() + PROBE_INTERVAL_SECONDS
             return await self._load_cached(sku)
-        self._next_probe_at = 0.0
         if product is None:
             raise NotFoundError(f"product {sku} not found")
         return ProductAvailability(

@@ -1,0 +1,1 @@
+"""The checkout in each coordination mode, and its cancellation."""

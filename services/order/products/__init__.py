@@ -1,0 +1,1 @@
+"""The local copies of inventory's products and stock."""

@@ -1,0 +1,1 @@
+"""The read side of CQRS: a projection fills the read model, and queries read it."""

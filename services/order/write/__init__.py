@@ -1,0 +1,1 @@
+"""The write side of CQRS: commands append an order's events."""

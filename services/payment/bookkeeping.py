@@ -1,0 +1,144 @@
+"""The hooks that update a payment's status and the ledger, in a transaction before and after each provider call."""
+
+import json
+from collections.abc import Sequence
+
+from sqlalchemy import select
+
+from dockyard import (
+    ExecutionMode,
+    InvalidRequestError,
+    PendingError,
+    RejectedError,
+    Transaction,
+)
+from dockyard.grpc import to_message
+from payment import domain
+from payment.checkout_step import (
+    capture,
+    charge,
+    refund,
+    void,
+    void_in_doubt,
+)
+from payment.domain import PaymentStatus, derive_payment_id
+from payment.models import Payment, Posting
+from shop.expired_keys import refuse_expired_key
+from shop.fields import CARD, CUSTOMER_ID
+from shop.money import Money
+from shop.payment.v1.payment_pb2 import ChargeCard, Charged
+
+
+@charge.before
+async def add_payment(tx: Transaction, request: ChargeCard) -> None:
+    amount = Money(request.amount.minor_units, request.amount.currency)
+    if amount.minor_units <= 0:
+        raise InvalidRequestError(f"amount must be positive, not {amount.minor_units}")
+    CARD.check("card", request.card)
+    await refuse_expired_key(tx, Payment.transaction_id)
+    payment = Payment(
+        payment_id=derive_payment_id(tx.id, tx.step),
+        transaction_id=tx.id,
+        step=tx.step,
+        account_id=CUSTOMER_ID.check("account_id", request.account_id),
+        amount_minor=amount.minor_units,
+        currency=amount.currency,
+        status=PaymentStatus.CHARGING if tx.mode is ExecutionMode.IMMEDIATE else PaymentStatus.AUTHORISING,
+        created_at=tx.now,
+    )
+    tx.session.add(payment)
+
+
+@charge.on_pending
+async def record_unconfirmed(tx: Transaction, _: PendingError) -> None:
+    await _set_status(tx, PaymentStatus.UNCONFIRMED)
+
+
+@charge.after
+async def record_verdict(tx: Transaction, outcome: Charged | RejectedError) -> None:
+    if isinstance(outcome, RejectedError):
+        is_voided = outcome.code in domain.VOIDED_CODES
+        payment = await _set_status(tx, PaymentStatus.VOIDED if is_voided else PaymentStatus.DECLINED)
+        payment.decline_code = outcome.code
+    else:
+        is_final = tx.mode is ExecutionMode.IMMEDIATE
+        payment = await _set_status(tx, PaymentStatus.CHARGED if is_final else PaymentStatus.AUTHORISED)
+        payment.provider_reference = outcome.provider_reference
+        _check_result(payment, outcome)
+
+
+def _check_result(payment: Payment, charged: Charged) -> None:
+    """Refuse a result that an operator has mistyped. A later capture or refund would use it."""
+    expected = payment.payment_id, payment.account_id, payment.amount_minor, payment.currency
+    given = charged.payment_id, charged.account_id, charged.amount.minor_units, charged.amount.currency
+    if given != expected or not charged.provider_reference:
+        amount = {"minor_units": payment.amount_minor, "currency": payment.currency}
+        result = {"payment_id": payment.payment_id, "account_id": payment.account_id, "amount": amount}
+        example = json.dumps(result | {"provider_reference": ""})
+        raise InvalidRequestError(f"the result must be {example}, with the provider's id of the charge filled in")
+
+
+@capture.before
+async def start_capture(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.CAPTURING)
+
+
+@capture.after
+async def record_capture(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.CHARGED)
+
+
+@void.before
+@void_in_doubt.before
+async def start_void(tx: Transaction, _: object) -> None:
+    await _set_status(tx, PaymentStatus.VOIDING)
+
+
+@void.after
+@void_in_doubt.after
+async def record_void(tx: Transaction, _: object) -> None:
+    await _set_status(tx, PaymentStatus.VOIDED)
+
+
+@refund.before
+async def start_refund(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.REFUNDING)
+
+
+@refund.after
+async def record_refund(tx: Transaction, _: Charged) -> None:
+    await _set_status(tx, PaymentStatus.REFUNDED)
+
+
+async def _set_status(tx: Transaction, status: PaymentStatus) -> Payment:
+    """Change the status of the step's payment, and post a ledger entry if money has moved."""
+    payment = await tx.session.get_one(Payment, derive_payment_id(tx.id, tx.step))
+    entry = domain.transition(PaymentStatus(payment.status), status, payment.account_id)
+    payment.status = status
+    if entry is not None:
+        tx.session.add_all(
+            Posting(
+                entry_id=f"{payment.payment_id}/{entry.memo}",
+                account=account,
+                amount_minor=sign * payment.amount_minor,
+                currency=payment.currency,
+                memo=entry.memo,
+                payment_id=payment.payment_id,
+            )
+            for account, sign in ((entry.debit, 1), (entry.credit, -1))
+        )
+    return payment
+
+
+@charge.prefetch
+async def load_payments(tx: Transaction, steps: Sequence[tuple[str, str]]) -> Sequence[Payment]:
+    payment_ids = [derive_payment_id(transaction_id, step) for transaction_id, step in steps]
+    query = select(Payment).where(Payment.payment_id.in_(payment_ids)).order_by(Payment.payment_id).with_for_update()
+    return (await tx.session.scalars(query)).all()
+
+
+@charge.find
+async def find_charge(tx: Transaction) -> Charged | None:
+    """Find the charge of an order that is cancelled after the framework has purged the charge's result."""
+    payment = await tx.session.get(Payment, derive_payment_id(tx.id, tx.step))
+    return to_message(Charged, payment) if payment is not None and payment.status == PaymentStatus.CHARGED else None
