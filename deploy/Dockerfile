@@ -23,11 +23,11 @@ RUN /opt/dockyard/bin/pip uninstall --quiet --yes setuptools pip \
  && find /opt/dockyard -type f -regex '.*\.\(pyi\|pyx\|pxd\|c\|h\)' -delete
 COPY libs/pyproject.toml deploy/register_package.py /tmp/
 COPY libs/dockyard /srv/libs/dockyard
+COPY libs/shop /srv/libs/shop
 COPY services /srv/services
-# No service needs the shop's commands or its audit. The .pyi files that are not generated stay: the framework's packages
+# The .pyi files that are not generated stay: the framework's packages
 # read their lists of exports from them. COPY keeps the modes of the checkout, which other users may be unable to read.
-RUN rm -r /srv/services/shop/cli /srv/services/shop/audit \
- && find /srv -name '*_pb2*.pyi' -delete \
+RUN find /srv -name '*_pb2*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
  && chmod -R a+rX /srv \
  && cp /srv/libs/dockyard/process/readiness_probe.py /opt/dockyard/ \

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from dockyard_cli import CliCommand
-from shop.cli.plugin import plugin as shop_plugin
+from shop_cli.plugin import plugin as shop_plugin
 
 plugin = replace(
     shop_plugin,

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from dockyard.audit import audit
 from dockyard.audit.builtin_invariants import operator_warnings
 from dockyard.clock import Clock
-from shop.audit.runner import guarantees
-from shop.audit.transaction_index import GuaranteeViolation
+from shop_cli.audit.runner import guarantees
+from shop_cli.audit.transaction_index import GuaranteeViolation
 
 
 @dataclass(frozen=True, slots=True)

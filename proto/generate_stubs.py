@@ -1,4 +1,4 @@
-"""The build script that runs protoc: the framework's stubs go to `libs/`, and all others to `services/`."""
+"""The build script that runs protoc: the shared stubs go to `libs/`, and a new service's own to `services/`."""
 
 import sys
 from importlib.resources import files
@@ -10,7 +10,7 @@ from grpc_tools import protoc
 CONTRACTS: Final = Path(__file__).parent
 # Maps each top-level protobuf package to the source root that contains its Python package.
 SOURCE_ROOTS: Final = {
-    package: CONTRACTS.parent / ("libs" if package == "dockyard" else "services")
+    package: CONTRACTS.parent / ("libs" if package in {"dockyard", "shop"} else "services")
     for package in {path.relative_to(CONTRACTS).parts[0] for path in CONTRACTS.rglob("*.proto")}
 }
 OUTPUTS: Final = ("--python_out=", "--grpc_python_out=", "--mypy_out=quiet:", "--mypy_grpc_out=quiet:")

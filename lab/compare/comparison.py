@@ -36,7 +36,7 @@ from lab.load.order_generator import (
     OrderFailureScenario,
 )
 from lab.runner import LocalRunner
-from shop.audit.transaction_index import GuaranteeViolation
+from shop_cli.audit.transaction_index import GuaranteeViolation
 
 IDLE_MEASUREMENT_SECONDS = 3.0
 # A lower bound that prevents a division by zero if no order of a slice finishes.

@@ -22,9 +22,9 @@ from lab.load.order_generator import build_address
 from lab.playground import scenarios
 from lab.playground.load import LOAD_JOB, SAMPLE_RATE, AdjustableLoad
 from lab.playground.scenarios import get_platform
-from shop.cli.sample_data import PRODUCTS
 from shop.coordination_modes import CoordinationMode
 from shop.scopes import STAFF
+from shop_cli.sample_data import PRODUCTS
 
 PATH = "/playground"
 CARDS = {

@@ -15,8 +15,8 @@ from lab.drill.registry import DRILLS
 from lab.runner import without_safeguards
 from lab.tour.audience import Audience
 from lab.tour.client import EXPERIMENT_TIMEOUT_SECONDS, ShopClient, open_shop
-from shop.cli import sample_data
 from shop.service_names import CHECKOUT_SERVICES
+from shop_cli import sample_data
 
 T = TypeVar("T")
 

@@ -381,7 +381,7 @@ _STOPS = (
         Drills use a temporary platform. An experiment in production must also limit the users that it affects.""",
         demonstration="The drill `kill` kills each replica of the checkout's four services in turn, under load.",
         experiment=clusters.chaos_engineering,
-        code=["lab/drill/process_failures.py", "services/shop/audit/rules.py"],
+        code=["lab/drill/process_failures.py", "libs/shop_cli/audit/rules.py"],
         page="guarantees.md#how-the-guarantees-are-checked",
     ),
     Stop(

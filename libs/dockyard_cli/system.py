@@ -312,9 +312,10 @@ class System:
             remaining = {name: service for name, service in remaining.items() if name not in group}
 
     def owns(self, filename: str) -> bool:
-        """Return whether a file is in the system's sources, and not part of a virtual environment inside them."""
-        path = Path(filename)
-        return "site-packages" not in path.parts and any(map(path.is_relative_to, self.sources))
+        """Return whether a file is in the system's sources, and not in a virtual environment or the framework there."""
+        path, cli = Path(filename), Path(__file__).parent
+        is_framework = path.is_relative_to(cli) or path.is_relative_to(cli.with_name("dockyard"))
+        return not is_framework and "site-packages" not in path.parts and any(map(path.is_relative_to, self.sources))
 
     def import_module(self, name: str) -> ModuleType:
         """Put the system's sources on the import path, and import a module such as `trips.main`.

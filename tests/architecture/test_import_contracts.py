@@ -30,7 +30,7 @@ VIOLATIONS = {
         ("dockyard_cli.injected", "psp.main"),
     ],
     "nothing-imports-lab": [
-        (f"{package}.injected", "lab.load") for package in ("dockyard.saga", "dockyard_cli", "shop.cli", *SERVICES)
+        (f"{package}.injected", "lab.load") for package in ("dockyard.saga", "dockyard_cli", "shop_cli", *SERVICES)
     ],
     "public-api-only": [
         ("psp.injected", "dockyard.saga.driver"),
@@ -64,8 +64,8 @@ VIOLATIONS = {
     ],
     "services-without-tools": [
         ("payment.injected", "typer"),
-        ("payment.injected", "shop.audit.rules"),
-        ("payment.injected", "shop.cli.keys"),
+        ("payment.injected", "shop_cli.audit.rules"),
+        ("payment.injected", "shop_cli.keys"),
         ("dockyard.service.injected", "dockyard_cli"),
     ],
 }

@@ -15,7 +15,7 @@ from griffe import Class
 from docs.builder.public_api import LIBS, PUBLIC_MODULES, SNAPSHOT, PublicApi
 from tests.architecture.source_files import parse_file, text_files
 
-APPLICATIONS = ("services/", "examples/", "libs/dockyard_cli/generator/templates/")
+APPLICATIONS = ("services/", "libs/shop", "examples/", "libs/dockyard_cli/generator/templates/")
 IMPORT = re.compile(r"^ *from (dockyard[\w.]*) import (\([^)]*\)|[^#\n]*)", re.MULTILINE)
 # The usual names of the variables that hold the objects with internal members.
 VARIABLE_CLASSES = {

@@ -10,7 +10,7 @@ from playwright.sync_api import FloatRect, Page, expect
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import temporary_platform
 from lab.tour.registry import STOPS
-from shop.cli.seed import load_sample_data
+from shop_cli.seed import load_sample_data
 from tests.console.browser import CHROMIUM, DESKTOP_WIDTH, launch, place_order, signed_in
 from tests.shop_system import ROOT
 from tests.waiting import WAIT_TIMEOUT_SECONDS

@@ -72,8 +72,7 @@ def test_service_image_has_only_the_services_and_the_framework(docker: DockerCli
     names = docker.run("run", "--rm", "--network=none", "--entrypoint=python", image, "-c", script).split()
 
     assert "services/order/main.py" in names
-    assert [name for name in names if not name.startswith(("services/", "libs/dockyard/"))] == []
-    assert [name for name in names if name.startswith(("services/shop/cli/", "services/shop/audit/"))] == []
+    assert [name for name in names if not name.startswith(("services/", "libs/dockyard/", "libs/shop/"))] == []
 
 
 def test_readme_docker_commands_work(docker: DockerCli) -> None:

@@ -25,7 +25,7 @@ def copy_checkout(directory: Path) -> Path:
     """Copy to a directory what the documented Kubernetes commands need, and return it."""
     shutil.copytree(ROOT / "k8s", directory / "k8s", ignore=shutil.ignore_patterns("secrets"))
     shutil.copy(ROOT / "dockyard.toml", directory)
-    for name in (".venv", "services", "lab"):
+    for name in (".venv", "libs", "services", "lab"):
         (directory / name).symlink_to(ROOT / name)
     return directory
 

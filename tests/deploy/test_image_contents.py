@@ -51,11 +51,11 @@ def list_image(target: str) -> set[str]:
 def test_service_image_has_only_the_services_and_the_framework() -> None:
     names = list_image("service")
 
-    assert {"services/order/main.py", "services/shop/topics.py", "libs/dockyard/errors.py"} <= names
-    assert sorted(name for name in names if not name.startswith(("services/", "libs/dockyard/"))) == []
+    assert {"services/order/main.py", "libs/shop/topics.py", "libs/dockyard/errors.py"} <= names
+    assert sorted(name for name in names if not name.startswith(("services/", "libs/dockyard/", "libs/shop/"))) == []
 
 
 def test_tools_image_has_the_commands_of_the_framework_the_shop_and_the_lab() -> None:
-    needed = {"dockyard.toml", "libs/dockyard_cli/__main__.py", "services/shop/cli/plugin.py", "lab/plugin.py"}
+    needed = {"dockyard.toml", "libs/dockyard_cli/__main__.py", "libs/shop_cli/plugin.py", "lab/plugin.py"}
 
     assert needed <= list_image("tools")

@@ -19,7 +19,7 @@ from lab.tour.client import open_shop
 from lab.tour.lab import Lab
 from lab.tour.registry import SCENARIOS, STOPS
 from lab.tour.stop import Outcome, visit
-from shop.cli import sample_data
+from shop_cli import sample_data
 from tests.conftest import PlatformFactory
 from tests.shop_settings import DEFAULT_ORDER_LIMITS
 from tests.waiting import eventually

@@ -6,8 +6,8 @@ from contextlib import closing
 
 from dockyard.audit import audit
 from dockyard_cli.local.options import PlatformOptions
-from shop.audit.runner import guarantees
 from shop.service_names import MESSAGING_SERVICES
+from shop_cli.audit.runner import guarantees
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient
 from tests.integration.coordination.harness import SAFE_COORDINATIONS

@@ -28,7 +28,7 @@ class ShopCopy:
         """Run a shell script, and return its output. Fails the test if a command fails."""
         environ = {name: value for name, value in os.environ.items() if name != "DOCKYARD_SYSTEM"} | {
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-            "PYTHONPATH": f"{self.root}{os.pathsep}{self.root / 'services'}",
+            "PYTHONPATH": os.pathsep.join(str(self.root / name) for name in (".", "libs", "services")),
         }
         result = subprocess.run(
             ["bash", "-ec", script],

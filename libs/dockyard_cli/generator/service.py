@@ -57,7 +57,7 @@ class NewService:
             root / f"tests/test_{self.name}.py": f"{self.role}/test.py",
         }
         if self.role == PARTICIPANT:
-            templates[_contracts_directory(system, source) / f"{self.name}.py"] = "participant/contract.py"
+            templates[_contracts_directory(system) / f"{self.name}.py"] = "participant/contract.py"
         if self.grpc:
             templates[root / f"proto/{self.name}/v1/{api.lower()}.proto"] = f"{self.role}/api.proto"
         values = {
@@ -102,10 +102,10 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
     """
     system = System.load(file)
     check_name(service.name, system)
-    source = _find_source(system, needs_contract=service.role == PARTICIPANT)
+    source = _find_source(system)
     files = service.render(system, source)
-    if service.role == PARTICIPANT and not _contracts_directory(system, source).exists():
-        files[_contracts_directory(system, source) / "__init__.py"] = render("project/services/contracts/__init__.py")
+    if service.role == PARTICIPANT and not _contracts_directory(system).exists():
+        files[_contracts_directory(system) / "__init__.py"] = render("project/services/contracts/__init__.py")
     for path, text in [(path, text) for path, text in files.items() if path.suffix == ".proto"]:
         stubs = _compile_stubs(path.relative_to(Path(system.root, "proto")), text)
         files |= {source / name: stub for name, stub in stubs.items()}
@@ -164,21 +164,25 @@ def check_name(name: str, system: System) -> None:
     raise GeneratorError(f"the name {name!r} {problem}: choose another")
 
 
-def _contracts_directory(system: System, source: Path) -> Path:
-    return source.joinpath(*system.contracts.split("."))
+def _contracts_directory(system: System) -> Path:
+    """Return the package for a new contract: in the source that has its top-level name, or else in the first."""
+    top, *rest = system.contracts.split(".")
+    found = (source for source in system.sources if Path(source, top).is_dir() or Path(source, f"{top}.py").is_file())
+    contracts = Path(next(found, system.sources[0]), top, *rest)
+    if not contracts.is_dir() and (module := contracts.with_suffix(".py")).is_file():
+        raise GeneratorError(
+            f"{module} is a module, but a new contract needs a package: move it to {contracts / '__init__.py'}, "
+            f"or name another package with the key `contracts` in {FILE_NAME}"
+        )
+    return contracts
 
 
-def _find_source(system: System, *, needs_contract: bool) -> Path:
-    """Return the source directory for a new service: the one with the contracts, or else the first."""
+def _find_source(system: System) -> Path:
+    """Return the source directory for a new service: the first with a service or the contracts, or else the first."""
+    packages = [system.contracts, *(service.package for service in system.services.values())]
     for source in map(Path, system.sources):
-        contracts = _contracts_directory(system, source)
-        if contracts.is_dir():
+        if any(source.joinpath(*package.split(".")).is_dir() for package in packages):
             return source
-        if needs_contract and (module := contracts.with_suffix(".py")).is_file():
-            raise GeneratorError(
-                f"{module} is a module, but a new contract needs a package: move it to {contracts / '__init__.py'}, "
-                f"or name another package with the key `contracts` in {FILE_NAME}"
-            )
     return Path(system.sources[0])
 
 

@@ -10,11 +10,11 @@ import pytest_asyncio
 from dockyard.audit import audit
 from dockyard.audit.builtin_invariants import operator_warnings, sagas_finish
 from dockyard.audit.databases import open_databases
-from shop.audit import table_cursor
-from shop.audit.records import AuditRecords
-from shop.audit.rules import FindingsAccumulator
-from shop.audit.runner import guarantees
-from shop.audit.snapshot_reader import read_records
+from shop_cli.audit import table_cursor
+from shop_cli.audit.records import AuditRecords
+from shop_cli.audit.rules import FindingsAccumulator
+from shop_cli.audit.runner import guarantees
+from shop_cli.audit.snapshot_reader import read_records
 from tests.conftest import DatabaseFactory
 
 SERVICES_DIR = Path(__file__).parents[3] / "services"

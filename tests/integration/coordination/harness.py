@@ -21,9 +21,9 @@ from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
 from lab.shop_audit import audit_databases
-from shop.audit.transaction_index import GuaranteeViolation
 from shop.service_names import CHECKOUT_SERVICES, MESSAGING_SERVICES
 from shop.topics import CHECKOUTS, ORDERS, TOPICS
+from shop_cli.audit.transaction_index import GuaranteeViolation
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
 from tests.event_delivery import insert_into_outbox
 from tests.forked_service import ForkedService

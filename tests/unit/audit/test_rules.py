@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from shop.audit.records import (
+from shop_cli.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
     CheckoutRecord,
@@ -22,8 +22,8 @@ from shop.audit.records import (
     StepRecord,
     StockDeductionRecord,
 )
-from shop.audit.rules import RULES, FindingsAccumulator, apply_rules
-from shop.audit.transaction_index import GuaranteeViolation, TransactionIndex
+from shop_cli.audit.rules import RULES, FindingsAccumulator, apply_rules
+from shop_cli.audit.transaction_index import GuaranteeViolation, TransactionIndex
 
 
 def audit_records(records: AuditRecords) -> list[GuaranteeViolation]:

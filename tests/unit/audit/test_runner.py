@@ -5,15 +5,15 @@ from dataclasses import replace
 import pytest
 
 from lab.shop_audit import AuditReport
-from shop.audit.records import (
+from shop_cli.audit.records import (
     AuditRecords,
     CheckoutRecord,
     OrderRecord,
     PaymentRecord,
     ShipmentRecord,
 )
-from shop.audit.rules import FindingsAccumulator
-from shop.audit.transaction_index import GuaranteeViolation
+from shop_cli.audit.rules import FindingsAccumulator
+from shop_cli.audit.transaction_index import GuaranteeViolation
 
 ORDER = OrderRecord("ord_1", "pending", 1, 250, "EUR", {"rope": 1}, "naive", "ada")
 NAIVE_RECORDS = AuditRecords(

@@ -7,8 +7,8 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey
 
-from shop.cli.options import sign_in
 from shop.scopes import ORDERS
+from shop_cli.options import sign_in
 from tests.tokens import ISSUER
 
 OWN_URL, FOREIGN_URL = "http://order:8101", "http://elsewhere:8101"

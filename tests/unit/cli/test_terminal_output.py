@@ -17,7 +17,7 @@ from dockyard_cli.cli import create_app, has_json_flag, load_all_commands, main
 from dockyard_cli.commands.table import BUILTIN_COMMANDS
 from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
 from dockyard_cli.options_and_output import exit_codes_help, print_result, print_stderr
-from shop.cli.options import format_money
+from shop_cli.options import format_money
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from lab.compare.comparison import attribute_violations, compute_cost
 from lab.compare.consistency_windows import OrderHistory
 from lab.compare.order_history_queries import summarise_statements
 from lab.compare.resource_usage import PlatformResourceUsage, count_grpc_calls, parse_loopback_bytes
-from shop.audit.transaction_index import GuaranteeViolation
+from shop_cli.audit.transaction_index import GuaranteeViolation
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 NET_DEV = """Inter-|   Receive                                    |  Transmit

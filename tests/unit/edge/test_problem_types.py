@@ -20,7 +20,7 @@ from psp.domain import DECLINES, ChargeStatus
 from tests.architecture.source_files import callee_name, modules
 from tests.unit.edge.error_hierarchy_helpers import walk_subclasses
 
-TABLE_PATHS = ("libs/dockyard/http/problem_types.py", "services/shop/problems.py")
+TABLE_PATHS = ("libs/dockyard/http/problem_types.py", "libs/shop/problems.py")
 # These modules return error codes without raising a DockyardError.
 EDGE_MODULE_PATHS = (
     "libs/dockyard/http/problem_details.py",
@@ -68,7 +68,7 @@ def string_literals(source: ast.Module) -> Iterator[str]:
 def all_raised_codes() -> list[tuple[str, str]]:
     codes: list[tuple[str, str]] = []
     for path, source in modules("libs", "services"):
-        if "code=" in ast.unparse(source) and not path.startswith(("libs/dockyard_cli/", "services/shop/")):
+        if "code=" in ast.unparse(source) and not path.startswith(("libs/dockyard_cli/", "libs/shop")):
             module = import_module(path.partition("/")[2].removesuffix(".py").replace("/", "."))
             codes += raised_codes(module, source)
     return codes

@@ -13,7 +13,7 @@ from lab.load.closed_loop import FinishedOrderResult, LoadResults, OrderTimeoutE
 from lab.load.crash_recovery_demo import EMPTY_AUDIT_REPORT, DemoResult
 from lab.load.order_generator import generate_orders
 from lab.shop_audit import AuditReport
-from shop.audit.transaction_index import GuaranteeViolation
+from shop_cli.audit.transaction_index import GuaranteeViolation
 
 RECORD_COUNTS = {"orders": 2, "parked_orders": 0}
 UNREFUNDED = GuaranteeViolation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "250 EUR not refunded", "naive")

@@ -7,7 +7,7 @@ from typing import Any
 
 from rich.console import Console
 
-from shop.cli.order import _event_cells, _render_order
+from shop_cli.order import _event_cells, _render_order
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 NOW = datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)

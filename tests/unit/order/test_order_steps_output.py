@@ -2,7 +2,7 @@
 
 import pytest
 
-from shop.cli.order_steps import StepPrinter
+from shop_cli.order_steps import StepPrinter
 from tests.unit.order.test_order_show_output import make_entry
 
 UNREAD = make_entry("02", "inventory", "records could not be read", "unavailable")

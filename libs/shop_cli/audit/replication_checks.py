@@ -6,9 +6,14 @@ settle timeout. See docs/guarantees.md.
 
 from collections.abc import Iterator
 
-from shop.audit.records import AuditRecords
-from shop.audit.transaction_index import SUCCESSFUL_ORDER_STATUSES, UNCONFIRMED, GuaranteeViolation, TransactionIndex
 from shop.money import Money
+from shop_cli.audit.records import AuditRecords
+from shop_cli.audit.transaction_index import (
+    SUCCESSFUL_ORDER_STATUSES,
+    UNCONFIRMED,
+    GuaranteeViolation,
+    TransactionIndex,
+)
 
 
 def check_g8_shipments_released(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:

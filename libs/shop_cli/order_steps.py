@@ -17,8 +17,8 @@ from dockyard_cli import (
     print_text,
     transaction_link,
 )
-from shop.cli.options import SignedInClient, format_money
 from shop.coordination_modes import CoordinationMode
+from shop_cli.options import SignedInClient, format_money
 
 Json = Mapping[str, Any]
 

@@ -1,4 +1,4 @@
-"""The shop's shared package: its services' contracts, its audit rules and its CLI commands."""
+"""The shop's shared package: its services' contracts, value types and generated stubs."""
 
 # Every service that uses one of the shop's contracts also needs its field constraints and its error codes.
 from shop import fields, problems

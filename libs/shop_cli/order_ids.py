@@ -4,7 +4,7 @@ import re
 
 from dockyard import InvalidRequestError, NotFoundError
 from dockyard_cli import choose_id, print_stderr
-from shop.cli.options import SignedInClient
+from shop_cli.options import SignedInClient
 
 CANDIDATES_MAX = 20
 WHOLE_ID = re.compile("ord_[0-9a-f]{32}")

@@ -15,7 +15,7 @@ from dockyard_cli import (
     find_platform,
     print_result,
 )
-from shop.cli import sample_data
+from shop_cli import sample_data
 
 SEED_TIMEOUT_SECONDS = 120.0
 

@@ -8,9 +8,9 @@ from contextlib import aclosing
 from functools import partial
 
 from dockyard.audit import AuditWarning, Checked, Databases, Finding, InFlight, Violation, invariant
-from shop.audit.rules import RULES, FindingsAccumulator
-from shop.audit.snapshot_reader import read_records
-from shop.audit.transaction_index import NAIVE
+from shop_cli.audit.rules import RULES, FindingsAccumulator
+from shop_cli.audit.snapshot_reader import read_records
+from shop_cli.audit.transaction_index import NAIVE
 
 NAIVE_WARNING = AuditWarning(
     NAIVE, (), "all violations come from naive orders and are permanent: use another --home to start clean"
@@ -21,7 +21,7 @@ RULE_DESCRIPTIONS = {rule.__name__.removeprefix("check_"): (rule.__doc__ or "").
 
 @partial(invariant, rules=RULE_DESCRIPTIONS)
 async def guarantees(db: Databases) -> AsyncIterator[Finding]:
-    """Check all rules of `shop.audit.rules` against the services' databases."""
+    """Check all rules of `shop_cli.audit.rules` against the services' databases."""
     findings = FindingsAccumulator()
     async with aclosing(read_records(db)) as chunks:
         async for chunk in chunks:

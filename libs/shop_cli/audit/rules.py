@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 
-from shop.audit.conservation_checks import AGGREGATE_RULES, check_g5_ledger_balance
-from shop.audit.order_checks import ORDER_RULES
-from shop.audit.records import AuditRecords, CarrierCapacityRecord, ProductStockRecord
-from shop.audit.replication_checks import REPLICATION_RULES
-from shop.audit.transaction_index import (
+from shop_cli.audit.conservation_checks import AGGREGATE_RULES, check_g5_ledger_balance
+from shop_cli.audit.order_checks import ORDER_RULES
+from shop_cli.audit.records import AuditRecords, CarrierCapacityRecord, ProductStockRecord
+from shop_cli.audit.replication_checks import REPLICATION_RULES
+from shop_cli.audit.transaction_index import (
     IN_FLIGHT_CHECKOUT_STATUSES,
     IN_FLIGHT_PAYMENT_STATUSES,
     UNCONFIRMED,

@@ -6,8 +6,9 @@ transactions that no order started are checked only within their own service. Se
 
 from collections.abc import Iterator
 
-from shop.audit.records import AuditRecords, OrderRecord
-from shop.audit.transaction_index import (
+from shop.money import Money
+from shop_cli.audit.records import AuditRecords, OrderRecord
+from shop_cli.audit.transaction_index import (
     ACTIVE_SHIPMENT_STATUSES,
     AUTHORISED,
     FAILED_ORDER_STATUSES,
@@ -22,7 +23,6 @@ from shop.audit.transaction_index import (
     GuaranteeViolation,
     TransactionIndex,
 )
-from shop.money import Money
 
 # The statuses in which a payment or a charge can still take money.
 OPEN_STATUSES = frozenset({AUTHORISED, UNCONFIRMED})

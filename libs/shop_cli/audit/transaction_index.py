@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from shop.audit.records import AuditRecords, CheckoutRecord, OrderRecord
+from shop_cli.audit.records import AuditRecords, CheckoutRecord, OrderRecord
 
 T = TypeVar("T")
 

@@ -31,12 +31,12 @@ from dockyard_cli import (
     render_page,
     render_timeline,
 )
-from shop.cli.options import format_money, sign_in
-from shop.cli.order_dispatch import SHIPPING_SCOPES, ship_order
-from shop.cli.order_ids import resolve_order_id
-from shop.cli.order_steps import describe_confirmation, follow_order
 from shop.coordination_modes import CoordinationMode
 from shop.scopes import ORDERS
+from shop_cli.options import format_money, sign_in
+from shop_cli.order_dispatch import SHIPPING_SCOPES, ship_order
+from shop_cli.order_ids import resolve_order_id
+from shop_cli.order_steps import describe_confirmation, follow_order
 
 WAIT_SECONDS_MAX = 60
 # Most checkouts end within this time, and then need no polling.

@@ -18,9 +18,9 @@ from dockyard_cli import (
     print_stderr,
     render_page,
 )
-from shop.cli.options import SignedInClient, format_money, sign_in
 from shop.money import Money
 from shop.scopes import CARRIERS, CATALOGUE
+from shop_cli.options import SignedInClient, format_money, sign_in
 
 
 def register(app: typer.Typer) -> None:

@@ -16,7 +16,7 @@ import msgspec
 
 from dockyard import UnavailableError
 from dockyard.audit import Databases
-from shop.audit.records import (
+from shop_cli.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
     CheckoutRecord,
@@ -32,7 +32,7 @@ from shop.audit.records import (
     StepRecord,
     StockDeductionRecord,
 )
-from shop.audit.table_cursor import TableCursor, TableQuery
+from shop_cli.audit.table_cursor import TableCursor, TableQuery
 
 Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
 

@@ -2,9 +2,14 @@
 
 from collections.abc import Iterator
 
-from shop.audit.records import AuditRecords
-from shop.audit.transaction_index import IN_FLIGHT_PAYMENT_STATUSES, UNCONFIRMED, GuaranteeViolation, TransactionIndex
 from shop.money import Money
+from shop_cli.audit.records import AuditRecords
+from shop_cli.audit.transaction_index import (
+    IN_FLIGHT_PAYMENT_STATUSES,
+    UNCONFIRMED,
+    GuaranteeViolation,
+    TransactionIndex,
+)
 
 
 def check_g5_ledger_balance(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:

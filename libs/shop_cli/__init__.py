@@ -1,0 +1,1 @@
+"""The shop's commands and its audit. No service imports them."""
