@@ -190,7 +190,7 @@ proto: $(STAMP)
 # Make the current protobuf files the compatibility baseline (for a release).
 .PHONY: proto-accept
 proto-accept: $(STAMP)
-	$(BIN)/buf build --exclude-source-info -o $(ACCEPTED)
+	$(BIN)/buf build proto --exclude-source-info -o $(ACCEPTED)
 
 # Accept a change of the public API into libs/public-api.txt; describe it in CHANGELOG.md too.
 .PHONY: api-accept
@@ -285,8 +285,8 @@ proto-check: proto
 	@git diff --exit-code -- proto "*_pb2*" && \
 	  test -z "$$(git ls-files --others --exclude-standard proto "*_pb2*")" || { \
 	  echo "The generated stubs are out of date: run make proto and commit the changes." >&2; exit 1; }
-	$(BIN)/buf lint
-	$(BIN)/buf breaking --against $(ACCEPTED)
+	$(BIN)/buf lint proto
+	$(BIN)/buf breaking proto --against $(ACCEPTED)
 
 # Check that every pinned package has a wheel for each supported platform and Python version.
 .PHONY: pins-check

@@ -10,20 +10,22 @@ from docs.builder import checks, reference
 from docs.builder.pages import PageWriter
 
 ROOT = Path(__file__).parents[2]
+BUILD, CONFIG = ROOT / "build", ROOT / "docs/zensical.toml"
 LOGO = ROOT / "libs/dockyard_cli/console/static/logo.svg"
 
 
 def main() -> None:
-    config = tomllib.loads((ROOT / "zensical.toml").read_text())["project"]
-    pages, site = ROOT / config["docs_dir"], ROOT / config["site_dir"]
+    config = tomllib.loads(CONFIG.read_text())["project"]
+    pages, site = BUILD / config["docs_dir"], BUILD / config["site_dir"]
     for directory in (pages, site):
         shutil.rmtree(directory, ignore_errors=True)
 
     writer = PageWriter(ROOT, pages, reference.generate(ROOT, pages))
     writer.write_all()
+    shutil.copy(CONFIG, BUILD)
     shutil.copyfile(LOGO, pages / config["theme"]["logo"])
     exit_on([*writer.problems, *checks.navigation(ROOT / "docs", config["nav"])])
-    if subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict"], cwd=ROOT) != 0:
+    if subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict"], cwd=BUILD) != 0:
         sys.exit(1)
     exit_on([*checks.links(site), *checks.api(site, reference.exported_names(ROOT))])
     print(f"Built {site.relative_to(ROOT)}. To read it, run: make docs-serve")

@@ -221,6 +221,7 @@ class System:
         plugin: Key `plugin`: a module whose variable `plugin` is a `Plugin`.
         invariants: Key `invariants`: a module with the invariants that `dockyard audit` checks.
         contracts: Key `contracts`: the package to which `dockyard new service` adds a participant's contract.
+        snapshot: The file of the accepted contracts, relative to `root`.
         has_fixed_ports: True if the file chooses a port. Otherwise `dockyard up` moves to free ports when it must.
         deploy: Table `deploy`: options for the generated deployment files.
     """
@@ -232,6 +233,7 @@ class System:
     plugin: str = ""
     invariants: str = ""
     contracts: str = DEFAULT_CONTRACTS
+    snapshot: str = SNAPSHOT_FILE_NAME
     has_fixed_ports: bool = False
     deploy: DeployOptions = field(default_factory=DeployOptions)
 
@@ -431,6 +433,7 @@ class _SystemTable(msgspec.Struct):
     invariants: str = ""
     deploy: dict[str, Any] = {}
     contracts: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z_]\w*(\.[A-Za-z_]\w*)*\Z")] = DEFAULT_CONTRACTS
+    snapshot: str = SNAPSHOT_FILE_NAME
     services: dict[str, dict[str, Any]] = {}
 
 
@@ -461,6 +464,7 @@ def _parse_system(values: Mapping[str, Any], directory: Path) -> System:
         file.plugin,
         file.invariants,
         file.contracts,
+        snapshot=file.snapshot,
         has_fixed_ports=any(table.port for table in tables.values()),
         deploy=_convert(file.deploy, DeployOptions, "[deploy]: "),
     )

@@ -25,15 +25,14 @@ BREAKING_CHANGES = {
 
 @pytest.fixture
 def contracts(tmp_path: Path) -> Path:
-    """Return a directory with a copy of proto/ and buf.yaml that the test may modify."""
+    """Return a directory with a copy of proto/ that the test may modify."""
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
-    shutil.copy(ROOT / "buf.yaml", tmp_path)
     return tmp_path
 
 
 def run_buf_breaking(contracts: Path) -> str:
     """Return the breaking changes that buf finds against the accepted baseline, or an empty string."""
-    command = [str(BUF), "breaking", "--against", "proto/accepted.binpb"]
+    command = [str(BUF), "breaking", "proto", "--against", "proto/accepted.binpb"]
     return subprocess.run(command, cwd=contracts, capture_output=True, text=True, check=False).stdout
 
 

@@ -90,7 +90,7 @@ def test_readme_docker_commands_work(docker: DockerCli) -> None:
         project.down()
 
 
-@pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:docker-compose.tls.yml"])
+@pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:deploy/docker-compose.tls.yml"])
 def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: DockerCli, files: str) -> None:
     with compose_project(docker, "dockyard-first", (82, 92), COMPOSE_FILE=files) as project:
         log = project.compose("logs", "seed")
@@ -98,7 +98,7 @@ def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: DockerCl
         project.trace_an_order()
 
 
-@pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:docker-compose.tls.yml"])
+@pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:deploy/docker-compose.tls.yml"])
 def test_the_console_shows_every_replica_and_has_a_playground(docker: DockerCli, files: str) -> None:
     with compose_project(docker, "dockyard-console", (82, 92), COMPOSE_FILE=files) as project:
         assert "dockyard console link" in project.compose("logs", "seed")

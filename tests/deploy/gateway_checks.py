@@ -260,7 +260,7 @@ class TestTwoReplicas:
 
 
 def test_with_mtls_grpc_clients_still_need_a_certificate(docker: DockerCli) -> None:
-    files = "docker-compose.yml:docker-compose.tls.yml"
+    files = "docker-compose.yml:deploy/docker-compose.tls.yml"
     with compose_project(docker, "dockyard-gateway-tls", PORT_PREFIXES, COMPOSE_FILE=files) as project:
         ca, key, certificate = (
             project.compose("run", "--rm", "-T", "--entrypoint=cat", "dockyard", f"/secrets/tls/{name}").encode()

@@ -57,7 +57,7 @@ def test_generated_files_are_up_to_date() -> None:
     assert stale == [], "run `dockyard deploy generate` and commit the changes"
 
 
-@pytest.mark.parametrize("file", ["docker-compose.yml", "docker-compose.tls.yml"])
+@pytest.mark.parametrize("file", ["docker-compose.yml", "deploy/docker-compose.tls.yml"])
 def test_compose_creates_a_development_key(file: str, tmp_path: Path) -> None:
     _, _, _, *options = load_yaml(file)[0]["services"]["secrets"]["command"]
     secrets = create_secrets(tmp_path, *options)
@@ -76,7 +76,7 @@ async def test_compose_services_accept_their_peers_and_the_cli(dev_secrets: Path
 
 
 def test_compose_tls_variant_enables_tls_in_every_replica(dev_secrets: Path) -> None:
-    overrides = load_yaml("docker-compose.tls.yml")[0]["services"]
+    overrides = load_yaml("deploy/docker-compose.tls.yml")[0]["services"]
     for service in SERVICE_NAMES:
         for replica in compose_replicas(service):
             environ = compose_environ(replica) | overrides[replica]["environment"]

@@ -247,12 +247,12 @@ def test_a_recorded_run_matches_other_times_but_not_other_words_or_amounts() -> 
     "page",
     [
         "README.md",
-        "CONTRIBUTING.md",
+        ".github/CONTRIBUTING.md",
         "docs/shop.md",
         "docs/configuration.md",
         "docs/authentication.md",
         "docs/console.md",
-        "SECURITY.md",
+        ".github/SECURITY.md",
     ],
 )
 def test_links_point_to_existing_files_and_headings(page: str) -> None:

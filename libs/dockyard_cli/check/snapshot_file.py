@@ -7,7 +7,7 @@ import msgspec
 
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.errors import translate_write_errors
-from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
+from dockyard_cli.system import System, SystemFileError
 
 
 class SnapshotFileError(SystemFileError):
@@ -19,7 +19,7 @@ class _Header(msgspec.Struct):
 
 
 def get_snapshot_path(system: System) -> Path:
-    return Path(system.root, SNAPSHOT_FILE_NAME)
+    return Path(system.root, system.snapshot)
 
 
 def read_snapshot(path: Path) -> SystemContracts:

@@ -48,7 +48,7 @@ GENERATED = {
     "k8s/overlays/dev/secret-files.yaml": "kubernetes/secret-files.yaml",
 }
 GENERATED_FOR_TLS = {
-    "docker-compose.tls.yml": "compose/docker-compose.tls.yml",
+    "deploy/docker-compose.tls.yml": "compose/docker-compose.tls.yml",
     "deploy/gateway/envoy-tls.yaml": "compose/envoy.yaml",
     "deploy/observability/prometheus-tls.yml": "compose/prometheus.yml",
     "k8s/components/tls/kustomization.yaml": "kubernetes/tls-component.yaml",

@@ -1,7 +1,7 @@
 # Adds a Kafka broker, to which the shop exports its orders' events and from which it imports deliveries. See
 # docs/how-to/connect-to-kafka.md.
 #
-#   export COMPOSE_FILE=docker-compose.yml:docker-compose.kafka.yml
+#   export COMPOSE_FILE=docker-compose.yml:deploy/docker-compose.kafka.yml
 #   docker compose up --build --detach
 #
 # The broker has no TLS and no password, and publishes no port. To pin its image to a digest, set KAFKA_IMAGE in .env.

@@ -3,7 +3,7 @@
 
 # Enables mutual TLS (mTLS) between the services, and for the CLI, the console and Prometheus on the admin ports:
 #
-#   export COMPOSE_FILE=docker-compose.yml:docker-compose.tls.yml
+#   export COMPOSE_FILE=docker-compose.yml:deploy/docker-compose.tls.yml
 #   docker compose up --build --detach
 #
 # Append docker-compose.override.yml if you have one. `docker compose up secrets` renews the certificates without a restart.
