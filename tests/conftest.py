@@ -32,12 +32,12 @@ from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from dockyard_cli.system import HOST
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
-from tests import forked_platform, kept_connections, process_logs, skip_reasons, tracing
-from tests.postgres_servers import running_postgres, server_directory
-from tests.quick_tests import QUICK_TESTS, selects
-from tests.server_processes import start_redis, stop_redis
-from tests.shop_system import SHOP
-from tests.temp_databases import TempDatabaseManager
+from tests.support import forked_platform, kept_connections, process_logs, skip_reasons, tracing
+from tests.support.postgres_servers import running_postgres, server_directory
+from tests.support.quick_tests import QUICK_TESTS, selects
+from tests.support.server_processes import start_redis, stop_redis
+from tests.support.shop_system import SHOP
+from tests.support.temp_databases import TempDatabaseManager
 
 
 def _create_context_without_public_cas(*args: Any, **kwargs: Any) -> ssl.SSLContext:
@@ -72,7 +72,7 @@ if not os.environ.get("DOCKYARD_POSTGRES_URL"):
 # An export that times out loses its spans, and a busy machine can exceed the default of 2 s.
 os.environ["OTEL_EXPORTER_OTLP_TIMEOUT"] = "30"
 
-# Most tests send all their requests as one user. `tests.shop_settings` restores the defaults for the others.
+# Most tests send all their requests as one user. `tests.support.shop_settings` restores the defaults for the others.
 os.environ.update(SHOP.services["order"].to_environ(LIFTED_ORDER_LIMITS))
 for _service in SHOP.services.values():
     os.environ.update(_service.to_environ({"rate_limit_per_10s": 100_000}))

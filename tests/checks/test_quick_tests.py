@@ -6,7 +6,7 @@ import subprocess
 from tests.architecture.source_files import ROOT
 from tests.e2e.test_readme import pattern_rows
 from tests.mutants.worktrees import PYTEST
-from tests.quick_tests import QUICK_TESTS, selects
+from tests.support.quick_tests import QUICK_TESTS, selects
 
 
 def test_make_test_runs_a_test_on_real_servers_for_each_guarantee_and_pattern() -> None:

@@ -28,7 +28,7 @@ from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
-from tests.waiting import until
+from tests.support.waiting import until
 
 DO = BarrierKey("ord_1", "charge", Operation.DO)
 UNDO = BarrierKey("ord_1", "charge", Operation.UNDO)

@@ -9,8 +9,8 @@ import pytest_asyncio
 from dockyard.messaging.broker import NumberShift
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from tests.server_processes import NAMESPACE
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 STREAM, OTHER = "trips:trips:0", "trips:trips:1"
 AT = datetime(2026, 1, 31, 12, tzinfo=UTC)

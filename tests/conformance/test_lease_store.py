@@ -13,7 +13,7 @@ from dockyard.cluster.postgres_lease_store import PostgresLeaseStore
 from dockyard.db.database import Database
 from dockyard.errors import UnavailableError
 from tests.fakes.lease_store import MemoryLeaseStore
-from tests.waiting import until
+from tests.support.waiting import until
 
 MakeDatabase = Callable[..., Awaitable[str]]
 TTL_SECONDS = 2.0

@@ -11,8 +11,8 @@ from cart.main import service
 from cart.store import CartKey, CartStore
 from tests.conformance.cart_store import ALL, CARTS_MAX, WITH_LAMP, Abandon, CartStoreConformance, DeleteCustomer
 from tests.conftest import DatabaseFactory
-from tests.running_service import RunningService, describe, run_service, together
-from tests.waiting import until
+from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.waiting import until
 
 
 async def age(running: RunningService, key: CartKey, days: int) -> None:

@@ -64,8 +64,8 @@ from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.waits import SignalOutcome
 from tests.fakes.saga_log import MemorySagaLog
 from tests.fakes.saga_waits import MemoryWaits
-from tests.temp_databases import rolled_back
-from tests.waiting import until
+from tests.support.temp_databases import rolled_back
+from tests.support.waiting import until
 
 MakeDatabase = Callable[..., Awaitable[str]]
 NOON = datetime(2026, 3, 1, 12, 0, 0, 123456, UTC)

@@ -10,8 +10,8 @@ import pytest
 from dockyard import Aggregate, RetryPolicy, Saga, SagaRun, Service, Topic, Transaction
 from dockyard.testing import simulate
 from tests.conftest import DatabaseFactory
-from tests.running_service import LONG_TIMEOUTS, run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import LONG_TIMEOUTS, run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from playwright.sync_api import Browser, Page, sync_playwright
 
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.local.platform import LocalPlatform
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 PROGRAMS = (
     "chromium",

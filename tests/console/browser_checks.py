@@ -22,8 +22,8 @@ from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from lab.tour.registry import SCENARIOS, STOPS
 from tests.console.browser import CHROMIUM, DESKTOP_WIDTH, PHONE_WIDTH, launch, place_order, signed_in
 from tests.e2e.test_dead_letters import insert_dead_letter
-from tests.shop_system import ROOT, SHOP
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.shop_system import ROOT, SHOP
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed")
 expect.set_options(timeout=1000 * WAIT_TIMEOUT_SECONDS)

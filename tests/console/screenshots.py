@@ -12,8 +12,8 @@ from dockyard_cli.local.platform import temporary_platform
 from lab.tour.registry import STOPS
 from shop_cli.seed import load_sample_data
 from tests.console.browser import CHROMIUM, DESKTOP_WIDTH, launch, place_order, signed_in
-from tests.shop_system import ROOT
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.shop_system import ROOT
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 IMAGES = ROOT / "docs" / "images"
 

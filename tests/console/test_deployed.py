@@ -25,7 +25,7 @@ from dockyard_cli.console.settings import ConsoleSettings
 from tests.conftest import DatabaseFactory
 from tests.integration.auth.issuer import Issuer, trusting
 from tests.integration.edge.servers import serve_http
-from tests.shop_system import SHOP
+from tests.support.shop_system import SHOP
 
 ORIGIN = "https://ops.example"
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}

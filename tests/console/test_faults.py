@@ -11,7 +11,7 @@ import pytest
 from dockyard.clock import SystemClock
 from dockyard.process.liveness import identify_process, is_stopped
 from dockyard_cli.local.faults import Fault, inject
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ from pathlib import Path
 from dockyard import RejectedError, Saga, SagaRun, Service, Transaction
 from tests.conftest import DatabaseFactory
 from tests.console.test_waits import open_browser, read
-from tests.running_service import LONG_TIMEOUTS, run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import LONG_TIMEOUTS, run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @dataclass(frozen=True)

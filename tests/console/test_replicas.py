@@ -13,7 +13,7 @@ from dockyard import UnavailableError
 from dockyard.clock import SystemClock
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.replicas import PENDING, DeployedReplicas
-from tests.waiting import until
+from tests.support.waiting import until
 
 # More than asyncio's default executor has threads.
 ABSENT_URLS = [f"http://absent-{number}:8121" for number in range(40)]

@@ -30,9 +30,9 @@ from tests.integration.coordinator.loans import (
     new_saga,
 )
 from tests.integration.edge.servers import serve_http
-from tests.shop_system import SHOP
-from tests.tokens import ISSUER
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.shop_system import SHOP
+from tests.support.tokens import ISSUER
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 __all__ = ["hotels", "settings"]
 

@@ -37,7 +37,7 @@ from tests.deploy.compose_helpers import (
 from tests.deploy.console_visit import sign_in, use_playground, wait_for_replicas, wait_for_text
 from tests.e2e.platform_client import SERVED_ADDRESS
 from tests.e2e.test_readme import quick_start_commands
-from tests.shop_system import SERVICES
+from tests.support.shop_system import SERVICES
 
 NEXT_VERSION = "next"
 # A backward-compatible migration, as the next version of a service might have.

@@ -19,7 +19,7 @@ import httpx
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from shop.service_names import CHECKOUT_SERVICES
-from tests.shop_system import SERVICES
+from tests.support.shop_system import SERVICES
 
 ROOT = Path(__file__).parents[2]
 UP_TIMEOUT_SECONDS = 300.0

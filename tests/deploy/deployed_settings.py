@@ -15,7 +15,7 @@ from dockyard.service.serve import load_definition
 from dockyard.settings import load_settings, split_list
 from dockyard_cli import System
 from dockyard_cli.remote_deployment import RemoteDeployment
-from tests.shop_system import SHOP
+from tests.support.shop_system import SHOP
 
 # Each service's settings by name. Their classes differ.
 DeployedSettings = Mapping[str, Any]

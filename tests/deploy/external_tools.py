@@ -9,7 +9,7 @@ from pathlib import Path
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import is_free
-from tests.server_processes import wait_ready
+from tests.support.server_processes import wait_ready
 
 START_TIMEOUT_SECONDS = 120.0
 STOP_TIMEOUT_SECONDS = 20.0

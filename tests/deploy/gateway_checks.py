@@ -29,7 +29,7 @@ from tests.deploy.compose_helpers import (
     find_failures,
 )
 from tests.deploy.external_tools import eventually
-from tests.hostile_clients import attack_public_ports, open_connections
+from tests.support.hostile_clients import attack_public_ports, open_connections
 
 PORT_PREFIXES = (82, 92)
 ORDER_URL, ORDER_PORT, ORDER_GRPC_ADDRESS, ECHO_PORT = "http://127.0.0.1:8201", 8201, "127.0.0.1:9201", 8909

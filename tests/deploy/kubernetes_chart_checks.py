@@ -26,7 +26,7 @@ from tests.deploy.kubernetes_manifest_checks import (
     service_deployments,
 )
 from tests.deploy.varied_project import create_varied_project
-from tests.shop_system import SERVICES
+from tests.support.shop_system import SERVICES
 
 K8S = ROOT / "k8s"
 GATEWAY = {"enabled": True, "parentRefs": [{"name": "public"}]}

@@ -27,7 +27,7 @@ from tests.deploy.deployed_settings import (
 from tests.deploy.helm_chart import DEVELOPMENT, PRODUCTION, Manifest, example_values, render_chart
 from tests.deploy.varied_project import create_varied_project, write_missing_services
 from tests.e2e.test_readme import quick_start_commands
-from tests.shop_system import SHOP
+from tests.support.shop_system import SHOP
 
 ROOT = Path(__file__).parents[2]
 VERSIONS = ("1.35", "1.36", "1.37")

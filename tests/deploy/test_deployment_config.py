@@ -24,7 +24,7 @@ from tests.deploy.deployed_settings import (
     grpc_pairs,
     load_deployed_settings,
 )
-from tests.shop_system import SERVICES, SHOP
+from tests.support.shop_system import SERVICES, SHOP
 
 ROOT = Path(__file__).parents[2]
 CONSOLE_PORT = 8100

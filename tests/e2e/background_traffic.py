@@ -22,7 +22,7 @@ from shop.order.v1 import order_pb2, order_pb2_grpc
 from shop.payment.v1 import payment_pb2, payment_pb2_grpc
 from shop.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 from tests.e2e.platform_client import REQUEST_TIMEOUT_SECONDS, SERVED_ADDRESS, fresh_key, full_access_headers
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 REQUEST_INTERVAL_SECONDS = 0.2
 ORDER_WAIT_SECONDS = 30

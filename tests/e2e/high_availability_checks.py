@@ -17,8 +17,8 @@ from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.server_executables import find_executables
 from dockyard_cli.local.service_config import find_free_offset
 from tests.architecture.source_files import ROOT
-from tests.postgres_servers import server_directory
-from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
+from tests.support.postgres_servers import server_directory
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 COMMAND_TIMEOUT_SECONDS = 600
 

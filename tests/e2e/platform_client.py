@@ -12,7 +12,7 @@ from dockyard.clock import SystemClock
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from shop.scopes import STAFF
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 PRODUCTS = {"lamp": 4900, "rope": 250, "buoy": 15_000}
 STOCK = 1_000_000

@@ -15,7 +15,7 @@ import pytest
 
 from tests.architecture.source_files import ROOT
 from tests.e2e.test_readme import REJECTED_ORDER, local_blocks, missing_from_run, missing_lines, pattern_rows
-from tests.postgres_servers import server_directory
+from tests.support.postgres_servers import server_directory
 
 DEMO, ORDER, API = local_blocks("README.md")
 ACTIVATE = "source .venv/bin/activate"

@@ -14,7 +14,7 @@ from order.limits.backpressure import LAG_SECONDS_MAX
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
 # Longer than usual, because the backlog has to drain first.

@@ -12,9 +12,9 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.coordination_modes import CoordinationMode
 from shop.service_names import PARTICIPANTS
-from tests import forked_module_runner
 from tests.conftest import PlatformFactory
-from tests.shop_settings import DEFAULT_ORDER_LIMITS
+from tests.support import forked_module_runner
+from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 
 SAFE_MODES = [coordination for coordination in CoordinationMode if coordination is not CoordinationMode.NAIVE]
 ORDERS = 40

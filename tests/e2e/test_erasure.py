@@ -28,11 +28,11 @@ from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient
 from tests.e2e.test_demo import dockyard
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
-from tests.running_service import rows
-from tests.shop_system import SHOP
-from tests.stored_text import keys_with, tables_with
-from tests.temp_databases import change_schema
-from tests.waiting import eventually
+from tests.support.running_service import rows
+from tests.support.shop_system import SHOP
+from tests.support.stored_text import keys_with, tables_with
+from tests.support.temp_databases import change_schema
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("erasure")
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.platform_client import PlatformClient, fresh_key, full_access_headers
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 GENERATOR = Path(sys.prefix, "generator/bin/openapi-python-client")
 pytestmark = [

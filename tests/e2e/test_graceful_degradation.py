@@ -10,7 +10,7 @@ from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from shop.order.v1 import products_pb2, products_pb2_grpc
 from tests.e2e.platform_client import PlatformClient
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 

@@ -7,7 +7,7 @@ import pytest
 from dockyard_cli.local.options import PlatformOptions
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
-from tests.hostile_clients import attack_public_ports, read_memory_mib
+from tests.support.hostile_clients import attack_public_ports, read_memory_mib
 
 # Even 192 MiB must be enough. An idle service needs about 100 that the kernel cannot evict.
 GROWTH_MIB_MAX = 90

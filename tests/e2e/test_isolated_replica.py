@@ -16,7 +16,7 @@ from lab.shop_audit import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
 REPLICAS = ("order", "order-2")

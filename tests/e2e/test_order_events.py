@@ -19,7 +19,7 @@ from shop.scopes import ORDERS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient
-from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 LIMITS = {"DOCKYARD_ORDER_WATCHES_MAX": "3", "DOCKYARD_ORDER_WATCHES_PER_CALLER_MAX": "2"}
 

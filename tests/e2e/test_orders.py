@@ -9,7 +9,7 @@ import pytest
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient, fresh_key
-from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 

@@ -11,8 +11,8 @@ from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
 from dockyard_cli.console.settings import ConsoleSettings
 from tests.e2e.platform_client import PlatformClient
-from tests.shop_system import SHOP
-from tests.waiting import until
+from tests.support.shop_system import SHOP
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 

@@ -12,7 +12,7 @@ import pytest
 
 from dockyard.clock import IdGenerator, SystemClock
 from tests.conftest import private_port_offset
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
 BLOCK = re.compile(r"^```sh\n(?P<commands>.*?)^```\n(\n```text\n(?P<output>.*?)^```$)?", re.MULTILINE | re.DOTALL)

@@ -12,7 +12,7 @@ from shop.events.v1.events_pb2 import ProductListed
 from shop.kernel.v1.kernel_pb2 import Money
 from shop.topics import TOPICS
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
-from tests.shop_system import SERVICES
+from tests.support.shop_system import SERVICES
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 

@@ -15,7 +15,7 @@ from shop.service_names import PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient, fresh_key
-from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 CLOCK = SystemClock()
 COORDINATION_MODES = (*CHECKOUT_SAGAS, "choreographed")

@@ -16,9 +16,9 @@ from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import PlatformClient
-from tests.running_service import rows
-from tests.shop_system import SERVICES
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import rows
+from tests.support.shop_system import SERVICES
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # Longer than an order takes on a busy machine.
 RETENTION_SECONDS = 10

@@ -18,7 +18,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.background_traffic import BackgroundTrafficStats, background_traffic
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient, fresh_key
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 @pytest.fixture(scope="module")

@@ -19,8 +19,8 @@ from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.e2e.platform_client import full_access_headers
 from tests.integration.local.test_platform_cli import run_cli, run_json
-from tests.tokens import ISSUER
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import ISSUER
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.xdist_group("sample-data")
 

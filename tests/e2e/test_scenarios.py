@@ -21,8 +21,8 @@ from lab.tour.registry import SCENARIOS, STOPS
 from lab.tour.stop import Outcome, visit
 from shop_cli import sample_data
 from tests.conftest import PlatformFactory
-from tests.shop_settings import DEFAULT_ORDER_LIMITS
-from tests.waiting import eventually
+from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
+from tests.support.waiting import eventually
 
 TIMEOUT_SECONDS = 90
 # The scenarios whose protection `tests.e2e.without_protection` removes. The chapters' test runs the others' controls.

@@ -23,8 +23,8 @@ from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
-from tests.temp_databases import change_schema
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.temp_databases import change_schema
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CARD, STREET, PUBLISHED_STREET = (f"{prefix}{secrets.token_hex(8)}" for prefix in ("card", "street", "eventstreet"))
 MARKERS = (CARD, STREET, PUBLISHED_STREET)

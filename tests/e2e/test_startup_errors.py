@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from dockyard_cli.local.ports import free_port
-from tests import forked_module_runner
 from tests.conftest import DatabaseFactory
-from tests.tokens import ISSUER
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support import forked_module_runner
+from tests.support.tokens import ISSUER
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 PREFIX = "DOCKYARD_INVENTORY_"
 UNREACHABLE_DATABASE_URL = "postgresql://unknown:secret-word@127.0.0.1:1/missing"

@@ -11,7 +11,7 @@ from shop_cli.audit.runner import guarantees
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient
 from tests.integration.coordination.harness import SAFE_COORDINATIONS
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 def test_concurrent_orders_are_correct_without_prefetch_and_group_commit(start_platform: PlatformFactory) -> None:

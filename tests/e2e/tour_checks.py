@@ -6,7 +6,7 @@ import pytest
 
 from lab.tour.registry import STOPS
 from tests.e2e.test_tour import run_tour
-from tests.skip_reasons import is_allowed_skip
+from tests.support.skip_reasons import is_allowed_skip
 
 TOUR_TIMEOUT_SECONDS = 3600
 

@@ -17,7 +17,7 @@ class LocalTraceCollector:
     """A handle to a test OTLP collector, with its endpoint and the spans that it has received so far.
 
     Each process exports on its own timer, so a span of one process implies nothing about those of another. Make all
-    assertions on a trace inside `tests.waiting.eventually`.
+    assertions on a trace inside `tests.support.waiting.eventually`.
     """
 
     endpoint: str

@@ -17,7 +17,7 @@ from dockyard_cli.local.ports import free_port
 from tests.architecture.source_files import ROOT
 from tests.conftest import private_port_offset
 from tests.examples.user_shell import UserShell, user_shell
-from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 EXAMPLE = ROOT / "examples/existing_app"
 GUIDE = (ROOT / "docs/how-to/add-to-an-existing-app.md").read_text()

@@ -19,7 +19,7 @@ from tests.examples.existing_app import (
     kill_all,
     read_console,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 CONTRACTS = """
 from pydantic import BaseModel

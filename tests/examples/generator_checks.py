@@ -14,7 +14,7 @@ import yaml
 
 from tests.architecture.source_files import ROOT
 from tests.examples.user_shell import FEW_CRASHES, WHEEL_VENV
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 HOW_TO = (ROOT / "docs/how-to/add-a-service.md").read_text()
 DOCUMENTED_ADDRESS = "127.0.0.1:8201"

@@ -19,9 +19,9 @@ from examples.how_to import payouts
 from examples.how_to.payouts import Account, Batch, BatchFinished, FailedPayout, Payout
 from examples.how_to.timers import FeeDue, add_months
 from tests.conftest import DatabaseFactory
-from tests.running_service import LONG_TIMEOUTS, run_service
-from tests.temp_databases import change_schema
-from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
+from tests.support.running_service import LONG_TIMEOUTS, run_service
+from tests.support.temp_databases import change_schema
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 TABLES = payouts.Base.metadata.sorted_tables
 PAYOUTS_SQL = [

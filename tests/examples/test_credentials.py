@@ -15,7 +15,7 @@ from dockyard.testing.running_system import RunningSystem, run_system
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.system import System
 from tests.examples.travel_copy import copy_travel
-from tests.postgres_servers import server_directory
+from tests.support.postgres_servers import server_directory
 
 
 class Rooms(BaseModel):

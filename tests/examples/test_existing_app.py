@@ -25,7 +25,7 @@ from tests.examples.existing_app import (
     kill_all,
     read_console,
 )
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # A loan can be inserted, but its saga cannot take its first step.
 HOLD_BACK_SAGAS = "SELECT FROM books FOR NO KEY UPDATE"

@@ -25,11 +25,11 @@ from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import TRAVEL, copy_travel
 from tests.integration.edge.servers import serve_http
-from tests.postgres_servers import server_directory
-from tests.running_service import rows, run_service
-from tests.server_processes import NAMESPACE
-from tests.tokens import bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.postgres_servers import server_directory
+from tests.support.running_service import rows, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 GUIDES = ROOT / "docs/how-to"
 TRIP = {"hotel_id": "ritz", "flight_id": "LH400", "people": 2, "budget": 1000}

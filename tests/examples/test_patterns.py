@@ -31,11 +31,11 @@ from examples.patterns import (
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
-from tests.running_service import LONG_TIMEOUTS, RunningService, parse_problem, rows, run_service
-from tests.server_processes import NAMESPACE
-from tests.tokens import PEER_SECRET, bearer
-from tests.tracing import recording
-from tests.waiting import until
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, parse_problem, rows, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import PEER_SECRET, bearer
+from tests.support.tracing import recording
+from tests.support.waiting import until
 
 Run = Callable[..., AbstractAsyncContextManager[RunningService]]
 KEYS = map(str, count())

@@ -12,7 +12,7 @@ from tests.architecture.source_files import ROOT
 from tests.docs.file_copies import FILE_COPY
 from tests.examples.travel_copy import TRAVEL
 from tests.examples.user_shell import UserShell, user_shell
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 TUTORIAL = ROOT / "docs/tutorial"
 PAGES = ["index.md", "first-service.md", "participants.md", "saga.md", "read-model.md", "testing.md", "crash.md"]

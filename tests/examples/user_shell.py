@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.architecture.source_files import ROOT
-from tests.postgres_servers import server_directory
+from tests.support.postgres_servers import server_directory
 
 # `make wheel-environment` creates this environment, which has only the framework's wheel and its dependencies.
 WHEEL_VENV = ROOT / ".venv/example"

@@ -21,7 +21,7 @@ from tests.integration.coordination.harness import (
     CoordinationHarness,
     OrderSubmission,
 )
-from tests.shop_system import SERVICES
+from tests.support.shop_system import SERVICES
 
 # One customer per coordination mode, with pauses between orders, so that the load leaves CPU for fault recovery.
 CUSTOMERS = len(SAFE_COORDINATIONS)

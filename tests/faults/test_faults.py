@@ -27,11 +27,11 @@ from dockyard_cli.local.status import fetch_health
 from order.service import CHOREOGRAPHY_DEADLINE_SECONDS
 from shop.service_names import PARTICIPANTS
 from tests.conftest import private_port_offset
-from tests.disk_full_helpers import fill_disk, small_disk
 from tests.e2e.platform_client import fresh_key
 from tests.faults.faulty_platform import FAULT_SECONDS, BackgroundOrderResults, FaultyPlatform
 from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractViolationError, OrderSubmission
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.disk_full_helpers import fill_disk, small_disk
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 ORDERS_MIN = 10
 CONTENTION_BURSTS = 6

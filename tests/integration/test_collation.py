@@ -16,9 +16,9 @@ from shipping.queries import list_carriers
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import open_orders
-from tests.running_service import run_service
-from tests.shop_system import migrations_of
-from tests.tokens import bearer
+from tests.support.running_service import run_service
+from tests.support.shop_system import migrations_of
+from tests.support.tokens import bearer
 
 # A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.
 IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")

@@ -13,8 +13,8 @@ import pytest
 from dockyard.db.schema import create_revision, migrate
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory, private_port_offset
-from tests.postgres_servers import server_directory
-from tests.running_service import run_service
+from tests.support.postgres_servers import server_directory
+from tests.support.running_service import run_service
 
 GUIDE = (ROOT / "docs/framework.md").read_text()
 # The first line of each example is a comment with the path of its file.

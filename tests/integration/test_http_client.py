@@ -32,7 +32,7 @@ from dockyard.resilience.failure_classification import as_failure
 from dockyard.resilience.http_client import ResilientHttpClient
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 ScriptedRequestHandler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 

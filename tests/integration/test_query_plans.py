@@ -11,16 +11,16 @@ from dockyard.db.database import Database
 from dockyard.saga.log import LogAppendRequest, LogRecord, Room, SagaInstance
 from dockyard.saga.log_entries import Ended
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
-from tests import kept_connections
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import confirm, deduct, serve_inventory
 from tests.integration.order.harness import open_orders
 from tests.integration.payment.api_harness import serve_payment
 from tests.integration.payment.test_api import build_command, execute_batch
 from tests.integration.psp.api_harness import serve_psp
-from tests.participant_commands import CONFIRM, RESERVE
-from tests.shop_system import migrations_of
-from tests.waiting import until
+from tests.support import kept_connections
+from tests.support.participant_commands import CONFIRM, RESERVE
+from tests.support.shop_system import migrations_of
+from tests.support.waiting import until
 
 # By default, PostgreSQL may keep a statement's plan from its sixth execution on.
 CALLS_BEFORE_GROWTH = 8

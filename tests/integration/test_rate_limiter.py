@@ -14,7 +14,7 @@ from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitPolicy, d
 from dockyard.resilience.rate_limiter import LocalRateLimiter, RedisRateLimiter, open_rate_limiter
 from dockyard_cli.local.ports import free_port
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # No quota is restored while a test runs.
 NO_REFILL_POLICY = RateLimitPolicy("scarce", 40, 400_000)

@@ -13,7 +13,7 @@ from dockyard.http.app import create_app
 from dockyard.resilience import BreakerConfig, ResilientTransport
 from dockyard_cli.local.ports import free_port
 from tests.integration.edge.servers import serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 def open_client(url: object, inner: Any = None, **options: Any) -> httpx.AsyncClient:

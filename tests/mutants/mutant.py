@@ -5,7 +5,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.quick_tests import selects
+from tests.support.quick_tests import selects
 
 
 class StaleMutantError(ValueError):

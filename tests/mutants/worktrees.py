@@ -16,11 +16,11 @@ from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import RedisConfig, find_redis
 from tests.architecture.source_files import ROOT
 from tests.mutants.mutant import Mutant
-from tests.postgres_servers import running_postgres
-from tests.server_processes import start_redis, stop_redis
+from tests.support.postgres_servers import running_postgres
+from tests.support.server_processes import start_redis, stop_redis
 
 # A mutant that makes its tests hang does not count as caught. Its timeout exceeds the 60 seconds after which a wait in
-# `tests/waiting.py` fails. Each worker runs a share of the baseline: the tests of all mutants, without a mutant.
+# `tests/support/waiting.py` fails. Each worker runs a share of the baseline: all mutants' tests, without a mutant.
 MUTANT_TIMEOUT_SECONDS, BASELINE_TIMEOUT_SECONDS = 180.0, 1200.0
 FAILURE_LINE = re.compile(r"^(?:FAILED|ERROR) (tests/.*?)(?: - |$)", re.MULTILINE)
 OUTPUT_LENGTH_MAX = 4000

@@ -9,7 +9,7 @@ from tests.e2e.platform_client import UNSERVED_ADDRESS
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.conftest import open_harness
 from tests.integration.coordination.harness import NAIVE, SAFE_COORDINATIONS, CoordinationHarness
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 COORDINATIONS = (*SAFE_COORDINATIONS, NAIVE)
 

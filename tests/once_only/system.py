@@ -25,8 +25,8 @@ from tests.conftest import PlatformFactory
 from tests.once_only.checker import ANNOUNCEMENT_EFFECTS, Effect, History, Receipt, StoredSaga, find_violations
 from tests.once_only.contracts import FAILPOINT_PORT_ENV, GROUP_COMMIT_ENV, SEED_ENV
 from tests.once_only.shapes import Order, list_shapes
-from tests.temp_databases import change_schema
-from tests.waiting import work_for
+from tests.support.temp_databases import change_schema
+from tests.support.waiting import work_for
 
 DESCRIPTION = System.load(Path(__file__).with_name("dockyard.toml"))
 REPLICAS = ("desk", "desk-2", "depot", "depot-2")

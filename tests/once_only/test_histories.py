@@ -18,7 +18,7 @@ from dockyard.clock import SystemClock
 from tests.conftest import PlatformFactory
 from tests.once_only.shapes import generate_order
 from tests.once_only.system import REPLICAS, PlainSystem, run_plain_system
-from tests.waiting import work_for
+from tests.support.waiting import work_for
 
 SEED = int(os.environ.get("DOCKYARD_SEED", "0"))
 # By default, there is one round.

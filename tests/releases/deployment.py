@@ -17,10 +17,10 @@ from dockyard.process.failpoints import FAILPOINT_PATH
 from dockyard.service import serve
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from tests.forked_service import context, is_ready
-from tests.server_processes import NAMESPACE
-from tests.tokens import ISSUER, PEER_SECRET, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.forked_service import context, is_ready
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import ISSUER, PEER_SECRET, bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 PORTS = ("http_port", "admin_http_port", "grpc_port", "internal_grpc_port")
 # The debit has committed, and the saga's log does not show it yet.

@@ -10,11 +10,11 @@ from sqlalchemy import text
 
 from dockyard.audit import Databases, Violation, audit, invariant
 from dockyard.audit.findings import Finding
-from tests import process_logs
 from tests.conftest import DatabaseFactory
 from tests.releases.changes import SAFE_CHANGES, UNSAFE_CHANGES, Edit, write_release
 from tests.releases.deployment import Deployment
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support import process_logs
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 ORDERS = {"coordinator first": ("sales", "wallets"), "participant first": ("wallets", "sales")}
 # By the saga's version and outcome.

@@ -8,7 +8,7 @@ from typing import Any
 
 import tomlkit
 
-from tests.shop_system import ROOT, SERVICES
+from tests.support.shop_system import ROOT, SERVICES
 
 PROJECT = ROOT / "pyproject.toml"
 

@@ -15,7 +15,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 from dockyard.network.urls import GRPC_NO_PROXY
 from tests.e2e.openapi_examples import OpenApiExampleRequest, example_requests
 from tests.e2e.platform_client import fresh_key
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # Sends a request with the given credentials, and returns its HTTP status, or the equivalent of its gRPC status.
 Send = Callable[[Mapping[str, str]], int]

@@ -15,9 +15,9 @@ from dockyard_cli.local.platform import LocalPlatform
 from shop.actions import DEDUCT_STOCK
 from shop.inventory.v1.inventory_pb2 import DeductStock
 from shop.kernel.v1.kernel_pb2 import Line
-from tests.database_attacks import find_successful_attacks
 from tests.e2e.platform_client import PRODUCTS, PlatformClient, fresh_key
 from tests.integration.coordination.harness import SyncDatabaseClient
+from tests.support.database_attacks import find_successful_attacks
 
 pytestmark = pytest.mark.xdist_group("access")
 

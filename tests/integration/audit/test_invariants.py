@@ -12,7 +12,7 @@ from dockyard.audit.findings import Finding
 from dockyard.audit.scan import SCANS_MAX
 from dockyard.errors import UnavailableError
 from tests.conftest import DatabaseFactory
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 INSERT_SAGA = """
     INSERT INTO dockyard.sagas

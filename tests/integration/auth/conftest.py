@@ -7,7 +7,7 @@ import pytest
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, trusting
-from tests.running_service import RunningService
+from tests.support.running_service import RunningService
 
 
 @pytest.fixture

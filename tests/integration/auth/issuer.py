@@ -13,7 +13,7 @@ from joserfc.jwk import ECKey, Key
 from dockyard import Caller, Service, authenticate
 from dockyard.clock import Clock
 from tests.integration.edge.servers import serve_http
-from tests.running_service import RunningService, run_service
+from tests.support.running_service import RunningService, run_service
 
 service = Service("quay")
 

@@ -17,8 +17,8 @@ from dockyard.request.metadata import current_request
 from dockyard.resilience.admission_http import rate_limit
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
-from tests.running_service import run_service
-from tests.tokens import bearer
+from tests.support.running_service import run_service
+from tests.support.tokens import bearer
 
 USERS = [Security(authenticate)]
 ADA, GRACE = bearer("ada"), bearer("grace")

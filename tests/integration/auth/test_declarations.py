@@ -28,8 +28,8 @@ from dockyard.v1 import coordination_pb2_grpc, participant_pb2_grpc
 from dockyard_cli.commands.call import GrpcCallError, ReflectionClient
 from tests.conftest import DatabaseFactory
 from tests.integration.auth.issuer import Issuer
-from tests.running_service import run_service
-from tests.tokens import AUTH_SETTINGS, PEER_METADATA, metadata
+from tests.support.running_service import run_service
+from tests.support.tokens import AUTH_SETTINGS, PEER_METADATA, metadata
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from dockyard.v1 import coordination_pb2, coordination_pb2_grpc, participant_pb2
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.hotels import Rooms
-from tests.running_service import RunningService, run_service
-from tests.tokens import PEER_METADATA, metadata
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import PEER_METADATA, metadata
 
 Metadata = Sequence[tuple[str, str]]
 

@@ -9,8 +9,8 @@ from fastapi import Request, Response
 from dockyard.auth.issuer_keys import DOCUMENT_BYTES_MAX, REFRESH_INTERVAL_SECONDS
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, call, new_key, trusting
-from tests.running_service import RunningService
-from tests.waiting import until
+from tests.support.running_service import RunningService
+from tests.support.waiting import until
 
 COOLDOWN_SECONDS = 30
 UNKNOWN_KEY = "401 the token was signed with an unknown key"

@@ -13,8 +13,8 @@ from dockyard.errors import StartupError
 from dockyard.settings import InvalidSettingsError, load_settings
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, call, new_key, service, trusting
-from tests.running_service import RunningService, run_service
-from tests.tokens import ISSUER
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import ISSUER
 
 
 def encode(part: object) -> str:

@@ -32,10 +32,10 @@ from dockyard.participant.action_handler import ActionHandler
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver, read_outbox
-from tests.running_service import COUNT_LOCK_WAITERS, rows
-from tests.tokens import AUTH_SETTINGS
-from tests.waiting import until
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.running_service import COUNT_LOCK_WAITERS, rows
+from tests.support.tokens import AUTH_SETTINGS
+from tests.support.waiting import until
 
 
 class RoomRequest(BaseModel):

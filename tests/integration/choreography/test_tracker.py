@@ -25,10 +25,10 @@ from examples.how_to.tracked_choreography import (
     stays,
 )
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.coordinator.trips import serve_participant
-from tests.running_service import RunningService, run_service
-from tests.tokens import PEER_SECRET
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import PEER_SECRET
 
 HOUR = timedelta(hours=1)
 

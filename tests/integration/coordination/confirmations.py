@@ -11,7 +11,7 @@ from standardwebhooks import Webhook
 from dockyard.clock import SystemClock
 from tests.e2e.platform_client import fresh_key
 from tests.integration.coordination.harness import CoordinationHarness
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 WAITING_MODES = ("orchestrated", "choreographed")
 

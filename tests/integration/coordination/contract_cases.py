@@ -29,7 +29,6 @@ from shop.checkout_steps import PARTICIPANTS, STEPS
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.money import Money
-from tests import checkout_event_helpers
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import (
     NAIVE,
@@ -38,7 +37,8 @@ from tests.integration.coordination.harness import (
     OrderSubmission,
     expect,
 )
-from tests.participant_commands import make_command, send_batch
+from tests.support import checkout_event_helpers
+from tests.support.participant_commands import make_command, send_batch
 
 ContractCase = Callable[[CoordinationHarness, str], None]
 

@@ -25,9 +25,9 @@ from shop.service_names import CHECKOUT_SERVICES, MESSAGING_SERVICES
 from shop.topics import CHECKOUTS, ORDERS, TOPICS
 from shop_cli.audit.transaction_index import GuaranteeViolation
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
-from tests.event_delivery import insert_into_outbox
-from tests.forked_service import ForkedService
 from tests.integration.coordination.timeline_truth import find_untruths
+from tests.support.event_delivery import insert_into_outbox
+from tests.support.forked_service import ForkedService
 
 SAFE_COORDINATIONS = ("orchestrated", "choreographed", "tcc", "twophase")
 NAIVE = "naive"

@@ -16,11 +16,11 @@ from dockyard.audit import audit
 from dockyard.choreography import Choreography, ChoreographyStep
 from examples.how_to import refunds
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver
 from tests.integration.coordinator.trips import until_joined
-from tests.running_service import RunningService, run_service
-from tests.tokens import PEER_SECRET, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.event_delivery import deliver
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import PEER_SECRET, bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 LEDGER = "CREATE TABLE ledger (number serial, transaction_id text, step text, amount int)"
 POST = text("INSERT INTO ledger (transaction_id, step, amount) VALUES (:id, :step, :amount)")

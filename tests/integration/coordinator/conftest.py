@@ -5,8 +5,8 @@ import pytest_asyncio
 from dockyard import ServiceSettings
 from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import EFFECTS_DDL, FakeParticipant, Trips, serve_participant
-from tests.tokens import ISSUER, PEER_SECRET
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import ISSUER, PEER_SECRET
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @pytest_asyncio.fixture

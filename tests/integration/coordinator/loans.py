@@ -12,7 +12,7 @@ from sqlalchemy import text
 from dockyard import Saga, SagaRun, SagaStatus, Service, ServiceSettings, SignalOutcome, Transaction
 from dockyard.saga.builder import WaitStep
 from tests.integration.coordinator.trips import RESERVE_ROOM, SEND_VOUCHER, TWO_ATTEMPTS, RoomRequest, until_joined
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 THREE_DAYS = timedelta(days=3)
 ADVANCE = (

@@ -8,7 +8,7 @@ from sqlalchemy import literal, select
 from dockyard import RejectedError, UnavailableError
 from dockyard.telemetry.tracing import restore_context, use_context
 from tests.integration.coordinator.trips import BROKEN, FakeParticipant, Trips
-from tests.tokens import bearer
+from tests.support.tokens import bearer
 
 CONFIRMED = ["award", "confirm 200 2030 20"]
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"

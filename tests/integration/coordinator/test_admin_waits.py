@@ -25,7 +25,7 @@ from tests.integration.coordinator.loans import (
 from tests.integration.coordinator.test_cli import TransactionCliRunner
 from tests.integration.coordinator.trips import BROKEN, RESERVE_ROOM, SEND_VOUCHER, FakeParticipant, RoomRequest
 from tests.integration.edge.servers import serve_http
-from tests.tokens import ISSUER, bearer
+from tests.support.tokens import ISSUER, bearer
 
 REASON = "approved by phone"
 

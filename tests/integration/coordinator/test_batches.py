@@ -28,8 +28,8 @@ from dockyard.audit.scan import wait_until_settled
 from dockyard.errors import StartupError
 from dockyard.testing import simulate
 from tests.conftest import DatabaseFactory
-from tests.running_service import LONG_TIMEOUTS, RunningService, run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 FAST = RetryPolicy(attempts_max=2, first_delay_seconds=0.001)
 CLOSED = RejectedError("the account is closed", code="closed")

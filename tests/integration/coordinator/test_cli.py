@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest_asyncio
 
-from tests import forked_module_runner
 from tests.integration.coordinator.trips import FakeParticipant, Trips
 from tests.integration.edge.servers import serve_http
 from tests.integration.local.test_platform_cli import clean_environ
-from tests.tokens import ISSUER
+from tests.support import forked_module_runner
+from tests.support.tokens import ISSUER
 
 COMMAND_TIMEOUT_SECONDS = 60
 AUDIT_ARGS = ("--reason", "the bank was down")

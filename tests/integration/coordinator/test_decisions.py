@@ -15,8 +15,8 @@ from dockyard.saga import Failure, decisions
 from dockyard.saga.definition import Decision
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
-from tests.tokens import PEER_METADATA
-from tests.waiting import until
+from tests.support.tokens import PEER_METADATA
+from tests.support.waiting import until
 
 CONFIRMED = ["award", "confirm 200 2030 20"]
 ABORTED = ["award", "abort changed-mind", "revoke 20", "fail changed-mind"]

@@ -9,7 +9,7 @@ from dockyard.idempotency.key_purge import KeyPurge
 from dockyard.request.caller import Caller
 from dockyard.request.metadata import RequestMetadata, use_request_metadata
 from tests.integration.coordinator.trips import BROKEN, FakeParticipant, TripRequest, Trips
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 async def run(trips: Trips, key: str | None, nights: int = 2, caller: str = "ada") -> SagaStatus:

@@ -32,8 +32,8 @@ from tests.integration.coordinator.trips import (
     Trips,
 )
 from tests.integration.participant.test_retention import old_ids
-from tests.running_service import rows
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import rows
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 Run = SagaRun[TripRequest]
 REFUSED = RejectedError("the trip is too long", code="too-long")

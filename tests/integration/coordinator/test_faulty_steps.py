@@ -12,7 +12,7 @@ from dockyard.errors import InvalidRequestError
 from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga.coordinator import Coordinator
 from tests.integration.coordinator.trips import TWO_ATTEMPTS, FakeParticipant, Trips
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 @dataclass

@@ -12,8 +12,8 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServic
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
 from tests.integration.edge.servers import serve_grpc
-from tests.tokens import PEER_SECRET
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import PEER_SECRET
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CORRECT = {"callers": ["trips"], "peer_secrets": {"trips": PEER_SECRET}}
 MISTAKES = {"wrong secret": {"peer_secrets": {"trips": "w" * 32}}, "not a caller": {"callers": []}}

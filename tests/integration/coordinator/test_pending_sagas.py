@@ -21,9 +21,9 @@ from tests.integration.participant.test_parked_calls import repair
 from tests.integration.participant.test_pending_actions import ADVANCE
 from tests.integration.participant.test_retention import age, old_ids
 from tests.integration.participant.visas import APPLY, SEED_SQL, Application, Visa
-from tests.running_service import RunningService, describe, run_service, together
-from tests.tokens import PEER_SECRET
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.tokens import PEER_SECRET
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 RETRY = RetryPolicy(attempts_max=7, first_delay_seconds=0.01, delay_seconds_max=0.01)
 

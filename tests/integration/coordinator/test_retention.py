@@ -4,7 +4,7 @@ from dockyard.clock import RANDOM_BYTES, sortable_id
 from dockyard.saga.postgres_log import saga_purge
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 from tests.integration.coordinator.trips import FakeParticipant, Trips
-from tests.tokens import PEER_METADATA
+from tests.support.tokens import PEER_METADATA
 
 
 def old_id(prefix: str, number: int = 0) -> str:

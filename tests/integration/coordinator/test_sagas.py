@@ -29,7 +29,7 @@ from tests.integration.coordinator.trips import (
     TripRequest,
     Trips,
 )
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CONFIRMED = ["award", "confirm 200 2030 20"]
 FULL = RejectedError("no room is free", code="hotel-full")

@@ -19,7 +19,7 @@ from tests.integration.coordinator.trips import (
     Reservation,
     RoomRequest,
 )
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 FULL = RejectedError("no room is free", code="hotel-full")
 Requests = Callable[[SagaRun[Application]], Iterable[RoomRequest]]

@@ -9,11 +9,11 @@ from dockyard import SagaRun, ServiceSettings, Transaction
 from dockyard.testing import deadlines, simulate
 from dockyard.testing.deadlines import advance_deadlines
 from examples.how_to import waiting
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.coordinator.loans import APPROVED, DECLINED, Application, Loans, Review, new_saga
-from tests.running_service import run_service
-from tests.tokens import PEER_SECRET
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.running_service import run_service
+from tests.support.tokens import PEER_SECRET
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 DAY = timedelta(days=1)
 LOAN = new_saga()

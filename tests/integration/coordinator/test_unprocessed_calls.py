@@ -11,8 +11,8 @@ from aiohttp import web
 
 from dockyard import Action, ExternalCall, RejectedError, RetryPolicy, Saga, Service, ServiceSettings, UnavailableError
 from tests.integration.coordinator.trips import TripRequest
-from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CHARGE = Action("trips", "charge", request=TripRequest)
 NOWHERE = "http://127.0.0.1:1"

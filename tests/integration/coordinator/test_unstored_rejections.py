@@ -23,9 +23,9 @@ from tests.integration.edge.servers import serve_grpc
 from tests.integration.participant.conftest import hotels_url
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms
 from tests.integration.participant.hotels import service as hotels_service
-from tests.running_service import RunningService, run_service
-from tests.tokens import bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 __all__ = ["hotels_url"]
 

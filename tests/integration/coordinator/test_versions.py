@@ -13,7 +13,7 @@ from dockyard.saga.coordinator_runtime import CoordinatorRuntime
 from dockyard.saga.log import Room
 from dockyard.telemetry import metrics, names
 from tests.integration.coordinator.trips import BROKEN, TWO_ATTEMPTS, Script, TripRequest, Trips
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # A saga's name, version and steps. The last step is after the pivot, so its failure parks the saga.
 Version = tuple[str, int, Sequence[str]]

@@ -6,7 +6,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from dockyard import ServiceSettings
 from dockyard.telemetry.tracing import tracer
 from tests.integration.coordinator.loans import THREE_DAYS, Loans, Review, declare_approval, new_saga
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 async def find_ended(spans: InMemorySpanExporter, name: str) -> ReadableSpan:

@@ -24,7 +24,7 @@ from tests.integration.coordinator.loans import (
     one_night,
 )
 from tests.integration.coordinator.trips import RESERVE_ROOM, SEND_VOUCHER, FakeParticipant
-from tests.waiting import until
+from tests.support.waiting import until
 
 APPROVAL = declare_approval()[1]
 COMPLETED = ["do reserve-room", "do send-voucher"]

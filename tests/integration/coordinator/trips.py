@@ -32,9 +32,9 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServic
 from dockyard.saga.outcome_service import OutcomeService
 from dockyard.v1 import participant_pb2
 from tests.integration.edge.servers import serve_grpc
-from tests.running_service import RunningService
-from tests.tokens import bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import RunningService
+from tests.support.tokens import bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 EFFECTS_DDL = "CREATE TABLE effects (number serial, trip_id text, effect text)"
 INSERT_EFFECT = text("INSERT INTO effects (trip_id, effect) VALUES (:trip_id, :effect)")

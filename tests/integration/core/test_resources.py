@@ -6,7 +6,7 @@ import pytest
 
 from dockyard import Resource, Service, ServiceContext
 from tests.conftest import DatabaseFactory
-from tests.running_service import run_service
+from tests.support.running_service import run_service
 
 
 @pytest.fixture

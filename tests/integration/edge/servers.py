@@ -13,8 +13,8 @@ from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import REQUEST_BYTES_MAX, Authoriser, create_server
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.network.sockets import GrpcServerConnectionOptions
-from tests.tokens import allow_all
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import allow_all
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 HTTP_OPTIONS = HttpServerOptions(
     drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS, allowed_hosts=("127.0.0.1", "example")

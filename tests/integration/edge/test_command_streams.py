@@ -36,9 +36,9 @@ from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from lab.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
-from tests.participant_commands import make_command
-from tests.tokens import allow_all
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.participant_commands import make_command
+from tests.support.tokens import allow_all
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CLOCK = SystemClock()
 

@@ -12,8 +12,8 @@ from dockyard.auth import allow_users, current_caller
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
-from tests.running_service import RunningService, run_service
-from tests.tokens import bearer, sign_in
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import bearer, sign_in
 
 service = Service("limited")
 USERS = Security(authenticate)

@@ -13,7 +13,7 @@ from prometheus_client import REGISTRY
 from dockyard.clock import SystemClock
 from dockyard.http.app import create_app
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 def create_endless_app(path: str, released: asyncio.Event) -> FastAPI:

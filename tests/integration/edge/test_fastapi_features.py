@@ -19,7 +19,7 @@ from dockyard.http.json_bodies import RequestBody, StrictJsonRoute
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE
 from dockyard.request.metadata import current_request
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SHOP = "https://shop.example"
 

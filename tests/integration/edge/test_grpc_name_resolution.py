@@ -13,7 +13,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.server import create_server
 from dockyard.network.sockets import GrpcServerConnectionOptions
-from tests.tokens import allow_all
+from tests.support.tokens import allow_all
 
 # Below the 30 seconds that gRPC waits between two lookups by default.
 CALL_TIMEOUT_SECONDS = 25.0

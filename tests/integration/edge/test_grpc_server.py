@@ -45,9 +45,9 @@ from dockyard.telemetry.tracing import current_traceparent, save_context
 from lab.drill.fault_proxy import FaultProxy
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
-from tests.tokens import allow_all
-from tests.tracing import in_trace
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.tokens import allow_all
+from tests.support.tracing import in_trace
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 METHOD = f"{SERVICE}/GetProduct"

@@ -34,7 +34,7 @@ from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import save_context
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 SPAN = "b7ad6b7169203331"

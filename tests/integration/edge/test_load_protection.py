@@ -17,7 +17,7 @@ from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.gcra import REPLAY_QUOTA_FACTOR
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
-from tests.tokens import AUTH_SETTINGS, bearer
+from tests.support.tokens import AUTH_SETTINGS, bearer
 
 
 @pytest.fixture

@@ -23,11 +23,11 @@ from dockyard.network.sockets import GrpcServerConnectionOptions
 from dockyard.participant import servicer
 from dockyard.request.memory_budget import MIB
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from tests.hostile_clients import GrpcAttack, Http2Connection, grpc_message, open_connections
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_grpc, serve_http
 from tests.integration.edge.test_command_streams import command
-from tests.tokens import allow_all
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.hostile_clients import GrpcAttack, Http2Connection, grpc_message, open_connections
+from tests.support.tokens import allow_all
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SERVICE = servicer.PARTICIPANT_SERVICE
 MEMORY_BYTES = 2 * MIB

@@ -45,10 +45,10 @@ from dockyard.request.metadata import current_request
 from dockyard.settings import ServiceSettings
 from examples.how_to.fastapi_features import files, service, sessions, signed_in
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
-from tests.running_service import run_service
-from tests.temp_databases import TempDatabaseManager
-from tests.tokens import bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import run_service
+from tests.support.temp_databases import TempDatabaseManager
+from tests.support.tokens import bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

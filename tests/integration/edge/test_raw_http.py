@@ -34,7 +34,7 @@ from tests.integration.edge.raw_http_cases import (
     post,
 )
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS, work_for
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
 STATUS_LINE = re.compile(rb"HTTP/1\.1 (\d{3}) ")
 MEGABYTE = b"a" * 1_000_000

@@ -17,7 +17,7 @@ from dockyard.request.metadata import Priority, RequestMetadata, current_request
 from dockyard.telemetry import metrics, names
 from shop.inventory.v1 import inventory_pb2
 from tests.integration.edge.servers import serve_grpc, serve_http
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 

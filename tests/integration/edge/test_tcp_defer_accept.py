@@ -6,7 +6,7 @@ import pytest
 
 from dockyard.network.sockets import bind_http, disable_defer_accept
 from dockyard_cli.local.ports import free_port
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @pytest.mark.skipif(not hasattr(socket, "TCP_DEFER_ACCEPT"), reason="requires Linux: uses TCP_DEFER_ACCEPT")

@@ -11,7 +11,7 @@ from sqlalchemy import text
 
 from dockyard import IdempotencyKey, Service, Transaction, authenticate
 from tests.conftest import DatabaseFactory
-from tests.running_service import run_service
+from tests.support.running_service import run_service
 
 INSERT = text("INSERT INTO lamps VALUES (:name, :watts, :price, :details)")
 VALID = {"name": "desk", "watts": 40, "price": 9.5, "details": "{}"}

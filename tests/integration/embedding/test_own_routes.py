@@ -13,8 +13,8 @@ from dockyard import Caller, IdempotencyKey, Service, Transaction, authenticate,
 from dockyard.auth import access_rule, current_caller
 from dockyard.errors import StartupError
 from dockyard.request.metadata import RequestMetadata, use_request_metadata
-from tests.temp_databases import TempDatabaseManager
-from tests.tokens import AUTH_SETTINGS, bearer
+from tests.support.temp_databases import TempDatabaseManager
+from tests.support.tokens import AUTH_SETTINGS, bearer
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -33,10 +33,10 @@ from dockyard import (
 )
 from dockyard.errors import StartupError
 from dockyard_cli.local.ports import free_port
-from tests import kept_connections
 from tests.conftest import DatabaseFactory
-from tests.tokens import AUTH_SETTINGS, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support import kept_connections
+from tests.support.tokens import AUTH_SETTINGS, bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 class Base(DeclarativeBase):

@@ -18,8 +18,8 @@ from dockyard import Saga, SagaRun, Service, Transaction
 from dockyard.settings import InvalidSettingsError
 from dockyard_cli.local.ports import free_port
 from tests.conftest import DatabaseFactory
-from tests.tokens import AUTH_SETTINGS
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import AUTH_SETTINGS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 tenant: ContextVar[str] = ContextVar("tenant", default="none")
 tenants_seen: list[str] = []

@@ -54,12 +54,12 @@ from tests.integration.erasure.club import (
     address_of,
     invitation,
 )
-from tests.jobs import run_jobs
-from tests.running_service import RunningService, rows, run_service
-from tests.server_processes import NAMESPACE
-from tests.stored_text import keys_with, tables_with
-from tests.tokens import PEER_SECRET
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.jobs import run_jobs
+from tests.support.running_service import RunningService, rows, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.stored_text import keys_with, tables_with
+from tests.support.tokens import PEER_SECRET
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # An id that JSON escapes, and another that contains it.
 ADA, GRACE = 'a"\\dä', 'a"\\dä2'

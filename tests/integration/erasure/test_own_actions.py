@@ -7,8 +7,8 @@ from sqlalchemy import text
 
 from dockyard import Action, RejectedError, Saga, SagaRun, Service, Transaction
 from tests.conftest import DatabaseFactory
-from tests.running_service import run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 LEFT_OPEN = """
     SELECT transaction_id FROM dockyard.holds

@@ -17,7 +17,7 @@ from dockyard.eventsourcing import repository
 from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.watchdog import Invocation
 from tests.integration.eventsourcing.trips import Invoice, InvoiceSent, Trip, TripService, run_trips
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 INSERT_CONFIRMATION = """
     INSERT INTO dockyard.events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)

@@ -8,8 +8,8 @@ import pytest
 
 from dockyard import Aggregate, RejectedError, Service, ServiceSettings
 from dockyard.context import watcher
-from tests.running_service import run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @dataclass(frozen=True)

@@ -26,8 +26,8 @@ from tests.integration.eventsourcing.trips import (
     run_trips,
     trip_view,
 )
-from tests.running_service import run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 MISTAKES: dict[str, tuple[Callable[[Transaction, Any], object], str]] = {
     "assignment": (lambda tx, trip: setattr(trip, "price", 1), "change to price"),

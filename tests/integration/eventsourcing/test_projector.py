@@ -25,7 +25,7 @@ from tests.integration.eventsourcing.event_store_helpers import (
     insert_event_sql,
     open_transaction,
 )
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 TABLE = """
     CREATE TABLE shown (number bigint GENERATED ALWAYS AS IDENTITY, stream_id text, version int,

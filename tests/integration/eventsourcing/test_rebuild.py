@@ -18,11 +18,11 @@ from dockyard.eventsourcing.projection import Projection, for_each_batch
 from dockyard.eventsourcing.rebuild import AFTER_BATCH, AFTER_START, AFTER_SWAP, BEFORE_SWAP, RebuildProgress
 from dockyard.process import failpoints
 from tests.conftest import DatabaseFactory
-from tests.forked_service import EXIT_TIMEOUT_SECONDS, context
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
 from tests.integration.eventsourcing.trips import Base, Trip, TripRow, TripService, run_trips
-from tests.tokens import bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.forked_service import EXIT_TIMEOUT_SECONDS, context
+from tests.support.tokens import bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # Small, so that a few trips fill several batches.
 BATCH_SIZE = 7

@@ -20,7 +20,7 @@ from tests.integration.eventsourcing.event_store_helpers import (
     read_page,
     visible_events,
 )
-from tests.temp_databases import rolled_back
+from tests.support.temp_databases import rolled_back
 
 WRITERS = 6
 TRANSACTIONS = 60

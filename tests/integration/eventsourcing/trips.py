@@ -11,8 +11,8 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Aggregate, ConflictError, RecordedEvent, Service, ServiceContext, ServiceSettings, event
-from tests.running_service import rows
-from tests.tokens import AUTH_SETTINGS
+from tests.support.running_service import rows
+from tests.support.tokens import AUTH_SETTINGS
 
 
 class Stop(BaseModel):

@@ -13,7 +13,7 @@ from sqlalchemy.exc import DBAPIError, IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import RejectedError
-from tests.waiting import work_for
+from tests.support.waiting import work_for
 
 SEED_SQL = (
     "CREATE TABLE notes (name text PRIMARY KEY, tenant text, setting text)",

@@ -12,7 +12,7 @@ from dockyard.handlers.executor import Executor
 from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.watchdog import Invocation
 from tests.conftest import DatabaseFactory
-from tests.running_service import RunningService, describe, run_service, together
+from tests.support.running_service import RunningService, describe, run_service, together
 
 SEED_SQL = ("CREATE TABLE notes (name text, source text CHECK (name || source <> 'unwritabledeferred'))",)
 INSERT_NOTE = text("INSERT INTO notes VALUES (:name, :source)")

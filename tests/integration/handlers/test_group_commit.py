@@ -14,7 +14,7 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Entry, Hotel, Rooms
 from tests.integration.participant.hotels import service as hotels_service
-from tests.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
 
 
 async def commit(tx: Transaction) -> None:

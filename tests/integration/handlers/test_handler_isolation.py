@@ -31,9 +31,9 @@ from dockyard.db import Connection
 from dockyard.idempotency.barrier import Operation
 from tests.conftest import DatabaseFactory
 from tests.integration.handlers.bad_handlers import CATALOGUE, QUICK, SEED_SQL, abandoned, handle, tenant
-from tests.participant_commands import UNDO, make_command, send_batch, summarise
-from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.participant_commands import UNDO, make_command, send_batch, summarise
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 @dataclass(frozen=True)

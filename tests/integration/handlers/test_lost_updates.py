@@ -16,8 +16,8 @@ from dockyard.db import lost_updates
 from dockyard.handlers import executor
 from tests.conftest import DatabaseFactory
 from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note, Notebook
-from tests.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SEED_SQL = (
     "CREATE TABLE wallets (id int PRIMARY KEY, balance int, reserved int, tags jsonb, rate float, owner bytea)",

@@ -22,8 +22,8 @@ from tests.integration.handlers.test_handler_isolation import (
     check_isolation,
     run_notes,
 )
-from tests.running_service import together
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 __all__ = ["run_notes"]
 

@@ -25,8 +25,8 @@ from dockyard import (
 from tests.conftest import DatabaseFactory
 from tests.integration.handlers.bad_handlers import SEED_SQL
 from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note
-from tests.running_service import run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
+from tests.support.running_service import run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 SELECT_REFUSALS = "SELECT FROM dockyard.barrier WHERE convert_from(result, 'utf8') LIKE '%refused%'"
 

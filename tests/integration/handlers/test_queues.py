@@ -12,8 +12,8 @@ from dockyard.batching.batcher import MONOTONIC
 from dockyard.errors import LockTimeoutError
 from dockyard.handlers import executor
 from dockyard.request.metadata import current_request
-from tests.running_service import describe, rows, run_service, together
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
+from tests.support.running_service import describe, rows, run_service, together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 SET_FREE = text("UPDATE hotels SET free = :free WHERE name = :name")
 SLEEP = text("SELECT pg_sleep(600)")

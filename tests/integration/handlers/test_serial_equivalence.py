@@ -14,7 +14,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import RejectedError, Service, Transaction
 from tests.conftest import DatabaseFactory
-from tests.running_service import describe, run_service, together
+from tests.support.running_service import describe, run_service, together
 
 RESET = """
     WITH deleted AS (DELETE FROM counters WHERE id > 1)

@@ -26,9 +26,9 @@ from dockyard.handlers.executor import KeyedLocks
 from dockyard.idempotency.barrier import Operation
 from dockyard.request.metadata import ClientDisconnectFlag, RequestMetadata, use_request_metadata
 from tests.integration.handlers.test_queues import Gate, Rooms, set_free
-from tests.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 from tests.unit.saga.test_scheduler import http_error
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 UPDATE, CALL = Action("hotels", "update", request=Rooms), Action("hotels", "call", request=Rooms)
 SELECT_FREE = "SELECT free FROM hotels WHERE name = 'alpha'"

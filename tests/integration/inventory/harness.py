@@ -13,9 +13,18 @@ from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.scopes import CATALOGUE
 from tests.conftest import DatabaseFactory
-from tests.participant_commands import CONFIRM, DO, IMMEDIATE, RESERVE, UNDO, make_command, send_batch, summarise
-from tests.running_service import RunningService, run_service
-from tests.tokens import sign_in
+from tests.support.participant_commands import (
+    CONFIRM,
+    DO,
+    IMMEDIATE,
+    RESERVE,
+    UNDO,
+    make_command,
+    send_batch,
+    summarise,
+)
+from tests.support.running_service import RunningService, run_service
+from tests.support.tokens import sign_in
 
 Mode: TypeAlias = participant_pb2.ExecutionMode.ValueType
 

@@ -26,9 +26,9 @@ from shop.inventory.v1.inventory_pb2_grpc import InventoryServiceStub
 from shop.kernel.v1 import kernel_pb2
 from shop.scopes import CATALOGUE
 from tests.integration.inventory.harness import InventoryHarness, deduct
-from tests.running_service import parse_problem
-from tests.tokens import PEER_METADATA, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.running_service import parse_problem
+from tests.support.tokens import PEER_METADATA, bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # REST API.
 

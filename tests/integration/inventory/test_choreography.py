@@ -4,11 +4,11 @@ import pytest
 
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
-from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import serve_inventory
-from tests.server_processes import NAMESPACE
-from tests.waiting import until
+from tests.support.checkout_event_helpers import make_event, publish
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import until
 
 SELECT_EVENTS = "SELECT subject, type, data FROM dockyard.outbox WHERE topic = 'checkouts' ORDER BY subject, sequence"
 

@@ -7,7 +7,7 @@ import pytest
 from dockyard.clock import IdGenerator, SystemClock
 from shop.actions import DEDUCT_STOCK
 from tests.integration.inventory.harness import InventoryHarness, Mode, confirm, deduct, undo
-from tests.participant_commands import IMMEDIATE, PREPARE, RESERVE, fetch_trail, send_batch
+from tests.support.participant_commands import IMMEDIATE, PREPARE, RESERVE, fetch_trail, send_batch
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import ExternalCall, RejectedError, Saga, SagaRun, Transaction
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 STOCK_DDL = "CREATE TABLE stock (sku text PRIMARY KEY, on_hand integer NOT NULL)"
 

@@ -17,8 +17,8 @@ from tests.integration.isolation.checkouts import (
     locking_checkout,
     restoring_checkout,
 )
-from tests.running_service import rows, run_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import rows, run_service
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 Checkout = Callable[[BookShipment], Saga[Order]]
 

@@ -7,7 +7,7 @@ import pytest
 
 from dockyard.testing.running_system import run_system
 from dockyard_cli.system import System
-from tests.temp_databases import change_schema
+from tests.support.temp_databases import change_schema
 
 
 @pytest.mark.sweep_except("saga-parked", "projection-quarantined")

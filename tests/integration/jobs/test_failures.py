@@ -37,11 +37,11 @@ from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
 from tests.conftest import DatabaseFactory
 from tests.integration.participant.test_hold_resolution import EXPIRE_HOLDS, FixedCoordinator
-from tests.jobs import pass_time, run_jobs
-from tests.running_service import LONG_TIMEOUTS, RunningService, run_service
-from tests.server_processes import NAMESPACE
+from tests.support.jobs import pass_time, run_jobs
+from tests.support.running_service import LONG_TIMEOUTS, RunningService, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 from tests.unit.saga.test_scheduler import http_error
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 KINDS = {
     "timer": "timer:work",

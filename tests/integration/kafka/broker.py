@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import serialization
 from dockyard_cli.local.child_process import ChildProcessSpec, start_child
 from dockyard_cli.local.ports import PortReservations
 from dockyard_cli.system import HOST
-from tests.server_processes import wait_ready
+from tests.support.server_processes import wait_ready
 
 JARS = Path(sys.prefix) / "servers" / "kafka"
 JAVA = ("java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{JARS}/*")

@@ -35,14 +35,14 @@ from dockyard_cli.system import HOST
 from tests.conftest import DatabaseFactory, PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import STOCK
-from tests.forked_service import ForkedService, is_ready
 from tests.integration.kafka import write_bad_header
 from tests.integration.kafka.broker import JARS, PASSWORD, USER, Broker
 from tests.integration.kafka.relay import CREATE_EFFECTS, READINGS, Reading, create_relay
-from tests.running_service import RunningService, rows, run_service
-from tests.server_processes import NAMESPACE
-from tests.tokens import ISSUER
-from tests.waiting import eventually, until
+from tests.support.forked_service import ForkedService, is_ready
+from tests.support.running_service import RunningService, rows, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import ISSUER
+from tests.support.waiting import eventually, until
 
 PARTITIONS = 6
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"

@@ -25,10 +25,10 @@ from dockyard.messaging import retry_queue
 from dockyard.messaging.inbox import AlreadyConsumedError
 from dockyard.payloads import codec_for
 from tests.integration.kafka.relay import READINGS, Reading, store
-from tests.jobs import run_jobs
-from tests.running_service import RunningService, run_service
-from tests.server_processes import NAMESPACE
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.jobs import run_jobs
+from tests.support.running_service import RunningService, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SETTINGS = KafkaSettings(servers="127.0.0.1:1", namespace="test")
 STRUCTURED = {"content-type": b"application/cloudevents+json; charset=utf-8"}

@@ -23,7 +23,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from tests.conftest import PlatformFactory
 from tests.integration.local.test_platform_cli import DOCKYARD, clean_environ
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("cli-output")]
 

@@ -13,7 +13,7 @@ import pytest_asyncio
 from dockyard.db.schema import migrate
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
-from tests.pgbouncer import pgbouncer
+from tests.support.pgbouncer import pgbouncer
 
 MIGRATION = """
 from alembic import op

@@ -18,10 +18,10 @@ from dockyard.errors import StartupError
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
 from dockyard_cli.local.state import DatabaseUrls
-from tests.database_attacks import find_successful_attacks
 from tests.integration.eventsourcing.test_rebuild import SELECT_TRIPS, book, rebuild
 from tests.integration.eventsourcing.trips import run_trips
-from tests.temp_databases import TempDatabaseManager
+from tests.support.database_attacks import find_successful_attacks
+from tests.support.temp_databases import TempDatabaseManager
 
 DOCUMENTED_SQL = (Path(__file__).parents[3] / "examples/how_to/separate_owner.sql").read_text()
 # The default since PostgreSQL 15. Before, only a superuser can do this.

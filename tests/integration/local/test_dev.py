@@ -26,7 +26,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from tests.conftest import private_port_offset
 from tests.integration.local.test_platform_cli import clean_environ, error_message, run_cli, run_json
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 # A start under pdb is several times slower, because pdb traces the imports.
 TIMEOUT_SECONDS = 300

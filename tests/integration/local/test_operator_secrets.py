@@ -10,8 +10,8 @@ from dockyard_cli.commands.deploy import print_redis_users
 from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
 from dockyard_cli.errors import HostEnvironmentError
-from tests.shop_system import SHOP
-from tests.tokens import ISSUER
+from tests.support.shop_system import SHOP
+from tests.support.tokens import ISSUER
 
 
 def create_all(directory: Path) -> None:

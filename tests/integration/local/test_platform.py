@@ -29,9 +29,9 @@ from dockyard_cli.local.processes import wait_for_exit
 from dockyard_cli.local.status import get_local_status
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory, private_port_offset
-from tests.shop_system import SHOP
-from tests.temp_databases import TempDatabaseManager
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.shop_system import SHOP
+from tests.support.temp_databases import TempDatabaseManager
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
 PSP_ONLY = PlatformOptions(services=("psp",))

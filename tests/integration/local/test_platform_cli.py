@@ -22,11 +22,11 @@ from dockyard.process.liveness import ProcessIdentity, identify_process, is_aliv
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
-from tests import forked_module_runner
 from tests.conftest import private_port_offset
 from tests.examples.travel_copy import TRAVEL
-from tests.shop_system import SHOP
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support import forked_module_runner
+from tests.support.shop_system import SHOP
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 DOCKYARD = (sys.executable, "-m", "dockyard_cli")
 COMMAND_TIMEOUT_SECONDS = 120

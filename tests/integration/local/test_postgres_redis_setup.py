@@ -27,7 +27,7 @@ from dockyard_cli.local.postgres import (
 )
 from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.server_executables import WHEEL_BIN_DIRS, search_directories
-from tests.server_processes import start_postgres, start_redis, stop_postgres, stop_redis
+from tests.support.server_processes import start_postgres, start_redis, stop_postgres, stop_redis
 
 # The search path on which the test session finds its own servers.
 PATH = os.environ["PATH"]

@@ -26,7 +26,7 @@ from dockyard_cli.local.process_monitor import (
     SupervisedProcessSpec,
 )
 from dockyard_cli.local.state import RecordedProcessState
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 FAST_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
 IDLE_SCRIPT = "import signal; print('ready', flush=True); signal.pause()"

@@ -16,7 +16,7 @@ from dockyard.process.liveness import ProcessIdentity, identify_process, is_aliv
 from dockyard_cli.local.child_process import ChildProcessSpec, start_child
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.processes import resource_usage, send_signal, wait_for_exit
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
 SLEEP_COMMAND = [sys.executable, "-c", "import signal; signal.pause()"]

@@ -12,7 +12,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.integration.eventsourcing.trips import TripService, run_trips
 from tests.integration.local.test_platform_cli import run_cli
-from tests.tokens import ISSUER, bearer
+from tests.support.tokens import ISSUER, bearer
 
 
 @pytest_asyncio.fixture

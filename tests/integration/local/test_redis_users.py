@@ -20,7 +20,7 @@ from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from shop.topics import TOPICS
 from tests.integration.local.test_platform_cli import run_json
 from tests.integration.messaging.test_redis_failover_and_config import RedisServerStarter, closing, start_server, url
-from tests.shop_system import SHOP
+from tests.support.shop_system import SHOP
 
 __all__ = ["closing", "start_server"]  # Fixtures.
 

@@ -23,9 +23,9 @@ from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
 from lab.shop_audit import audit_databases
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
-from tests.shop_system import SERVICES, SHOP, migrations_of
-from tests.temp_databases import RUN_ID, TempDatabaseManager
-from tests.tokens import ISSUER
+from tests.support.shop_system import SERVICES, SHOP, migrations_of
+from tests.support.temp_databases import RUN_ID, TempDatabaseManager
+from tests.support.tokens import ISSUER
 
 # Contains URL delimiters, quotes and an SQL injection attempt.
 PASSWORD = "it's \"100 %\" safe'; DROP ROLE postgres; --/@:"

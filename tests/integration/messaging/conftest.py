@@ -8,8 +8,8 @@ import pytest_asyncio
 from dockyard import Service, ServiceSettings
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
-from tests.server_processes import NAMESPACE
-from tests.tokens import AUTH_SETTINGS
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import AUTH_SETTINGS
 
 ServiceFactory = Callable[[str], Awaitable[tuple[Service[ServiceSettings], ServiceSettings]]]
 

@@ -23,12 +23,12 @@ from dockyard.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
 from dockyard.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
 from dockyard.messaging.topics import Topic, stream_for
 from dockyard.network.redis_client import open_redis
-from tests import kept_connections
 from tests.fakes.manual_clock import ManualClock
-from tests.jobs import run_jobs
-from tests.server_processes import NAMESPACE
-from tests.tokens import AUTH_SETTINGS
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support import kept_connections
+from tests.support.jobs import run_jobs
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import AUTH_SETTINGS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 PREFIX = STREAM_PREFIX.format(NAMESPACE)
 TOPIC = Topic("trips", events=[], publishers=["trips"], subscribers=["hotels", "flights"])

@@ -19,7 +19,7 @@ from tests.integration.messaging.harness import (
     numbered_events,
     stream_key,
 )
-from tests.server_processes import NAMESPACE
+from tests.support.server_processes import NAMESPACE
 
 DataLossInjector = Callable[[Redis], Awaitable[object]]
 STREAM_KEY = stream_key("trip_1")

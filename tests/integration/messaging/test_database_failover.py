@@ -16,7 +16,7 @@ from tests.integration.messaging.harness import (
     ids,
     numbered_events,
 )
-from tests.postgres_servers import PrivatePostgres, restartable_postgres
+from tests.support.postgres_servers import PrivatePostgres, restartable_postgres
 
 KEPT, FORGOTTEN, LATER = numbered_events(2), numbered_events(3, after=2), numbered_events(4, after=5)
 

@@ -8,8 +8,8 @@ import pytest
 
 from dockyard import Service
 from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events
-from tests.running_service import run_service
-from tests.tokens import bearer
+from tests.support.running_service import run_service
+from tests.support.tokens import bearer
 
 REASON = {"justification": "the bug is fixed"}
 EVIDENCE = {**REASON, "evidence": "ticket 7"}

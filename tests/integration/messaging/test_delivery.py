@@ -31,8 +31,8 @@ from tests.integration.messaging.harness import (
     run_until_idle,
     stream_key,
 )
-from tests.server_processes import NAMESPACE
-from tests.waiting import until
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import until
 
 
 async def test_events_reach_every_group_once_and_in_order(harness: MessagingHarness) -> None:

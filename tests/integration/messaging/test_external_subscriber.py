@@ -29,10 +29,10 @@ from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts
 from tests.conftest import DatabaseFactory
 from tests.integration.messaging.conftest import ServiceFactory
-from tests.jobs import END_DELAYS
-from tests.running_service import RunningService, rows, run_service
-from tests.tracing import in_trace
-from tests.waiting import until
+from tests.support.jobs import END_DELAYS
+from tests.support.running_service import RunningService, rows, run_service
+from tests.support.tracing import in_trace
+from tests.support.waiting import until
 
 
 @dataclass(frozen=True)

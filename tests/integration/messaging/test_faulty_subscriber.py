@@ -13,7 +13,7 @@ from tests.integration.messaging.harness import (
     numbered_events,
     stream_key,
 )
-from tests.server_processes import NAMESPACE
+from tests.support.server_processes import NAMESPACE
 
 STREAM = stream_key("trip_1").removeprefix(PREFIX)
 

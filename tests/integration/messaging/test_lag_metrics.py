@@ -10,7 +10,7 @@ from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.telemetry import names
 from dockyard.telemetry.metrics import REGISTRY
 from tests.integration.messaging.harness import FLIGHTS_GROUP, HOTELS_GROUP, MessagingHarness, numbered_events
-from tests.server_processes import NAMESPACE
+from tests.support.server_processes import NAMESPACE
 
 HOUR = 3600
 BACKDATE_SQL = "UPDATE dockyard.{} SET {} = now() - interval '1 hour'"

@@ -7,9 +7,9 @@ from typing import Any
 
 import asyncpg
 
-from tests.event_delivery import insert_into_outbox
 from tests.integration.messaging.harness import MessagingHarness, ids, make_event, numbered_events
-from tests.waiting import until
+from tests.support.event_delivery import insert_into_outbox
+from tests.support.waiting import until
 
 
 @asynccontextmanager

@@ -23,9 +23,9 @@ from dockyard.db import Connection
 from dockyard.messaging import relay
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.telemetry.tracing import current_traceparent, parse_trace_id, restore_context, use_context
-from tests.event_delivery import deliver
 from tests.integration.messaging.conftest import ServiceFactory
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.event_delivery import deliver
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 class TripConfirmed(BaseModel):

@@ -4,7 +4,7 @@ from dockyard.messaging.queue_lag import QueueLag
 from dockyard.messaging.topics import subscribed_streams
 from dockyard.process import lag_registry
 from tests.integration.messaging.harness import HOTELS_GROUP, TOPIC, MessagingHarness
-from tests.running_service import rows
+from tests.support.running_service import rows
 
 QUEUES = {f"event:{HOTELS_GROUP}": TOPIC}
 

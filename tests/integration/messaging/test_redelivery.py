@@ -11,7 +11,7 @@ from dockyard.errors import UnavailableError
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from tests.integration.messaging.harness import HOTELS_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
 from tests.integration.messaging.test_ordering import writer_connection
-from tests.jobs import run_jobs
+from tests.support.jobs import run_jobs
 
 TOUCH = text("UPDATE subjects SET touched = 1 WHERE subject = :subject")
 

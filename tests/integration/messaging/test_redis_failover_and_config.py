@@ -23,8 +23,8 @@ from dockyard_cli.local.redis import find_redis
 from dockyard_cli.system import HOST
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.messaging.harness import make_event
-from tests.server_processes import NAMESPACE
-from tests.waiting import until
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import until
 
 STREAM = "trips:trips:0"
 PASSWORD = "hunter2"

@@ -32,9 +32,9 @@ from tests.integration.messaging.harness import (
     stream_key,
 )
 from tests.integration.messaging.test_redis_failover_and_config import WRITES, check, server_port
-from tests.server_processes import NAMESPACE
-from tests.shop_system import SHOP
-from tests.waiting import until
+from tests.support.server_processes import NAMESPACE
+from tests.support.shop_system import SHOP
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

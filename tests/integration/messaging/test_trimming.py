@@ -7,7 +7,7 @@ import pytest
 from dockyard.errors import UnavailableError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.integration.messaging.harness import GROUPS, HOTELS_GROUP, MessagingHarness, ids, numbered_events, stream_key
-from tests.server_processes import NAMESPACE
+from tests.support.server_processes import NAMESPACE
 
 STREAM_KEY = stream_key("trip_1")
 

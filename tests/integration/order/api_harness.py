@@ -16,7 +16,7 @@ from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.integration.order.harness import OrderHarness
-from tests.tokens import bearer, sign_in
+from tests.support.tokens import bearer, sign_in
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 RESPONSE_TIMEOUT_SECONDS = 90

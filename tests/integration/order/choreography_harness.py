@@ -5,8 +5,8 @@ from contextlib import AbstractAsyncContextManager
 from dockyard.jobs.queue import JobQueue
 from shop.events.v1 import events_pb2
 from shop.topics import CHECKOUTS
-from tests.event_delivery import KeyedEvent, deliver, delivering, read_outbox
 from tests.integration.order.harness import OrderHarness
+from tests.support.event_delivery import KeyedEvent, deliver, delivering, read_outbox
 
 EXPIRE_DEADLINES = """
     WITH expired AS (UPDATE dockyard.tracked_choreographies SET deadline_at = now() WHERE transaction_id = ANY($1))

@@ -21,11 +21,11 @@ from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, OrderRequest
 from order.service import OrderSettings
 from shop.checkout_steps import PARTICIPANTS
-from tests import kept_connections
 from tests.integration.edge.servers import closed_port
-from tests.shop_settings import PUBLIC_KEY
-from tests.tokens import ISSUER, PEER_SECRET, called_by
-from tests.waiting import until
+from tests.support import kept_connections
+from tests.support.shop_settings import PUBLIC_KEY
+from tests.support.tokens import ISSUER, PEER_SECRET, called_by
+from tests.support.waiting import until
 
 MIGRATIONS = Path(order.__path__[0]) / "migrations"
 ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")

@@ -33,8 +33,8 @@ from tests.integration.order.choreography_harness import (
     stock_returned,
 )
 from tests.integration.order.harness import MIGRATIONS, TRACEPARENT, OrderHarness, open_orders
-from tests.tokens import bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 class AdjustableClock(SystemClock):

@@ -24,15 +24,15 @@ from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from shop.topics import TOPICS
-from tests.checkout_event_helpers import make_event, publish
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import HTTP_OPTIONS
 from tests.integration.order.api_harness import ADDRESS, open_api
 from tests.integration.order.harness import MIGRATIONS, open_orders
-from tests.running_service import describe, together
-from tests.server_processes import NAMESPACE
-from tests.tokens import bearer, called_by, sign_in
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.checkout_event_helpers import make_event, publish
+from tests.support.running_service import describe, together
+from tests.support.server_processes import NAMESPACE
+from tests.support.tokens import bearer, called_by, sign_in
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @asynccontextmanager

@@ -16,9 +16,9 @@ from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.topics import CATALOGUE
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.event_delivery import deliver
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # This many concurrent orders must cause at most `CALLS_MAX` calls to the inventory service.
 CONCURRENT_ORDERS = 200

@@ -16,8 +16,8 @@ from order.domain import NAIVE, TCC, Order
 from order.models import Base
 from order.write.publishing import ORDER_DURATION_SECONDS
 from shop.topics import ORDERS
-from tests.event_delivery import read_outbox
 from tests.integration.order.harness import MIGRATIONS, OrderHarness
+from tests.support.event_delivery import read_outbox
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,6 @@ from order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE, Order
 from shop.checkout_steps import STEPS
 from shop.events.v1 import events_pb2
 from shop.topics import CHECKOUTS, ORDERS
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.order.choreography_harness import (
     checkout_log,
     checkout_state,
@@ -26,6 +25,7 @@ from tests.integration.order.choreography_harness import (
     stock_returned,
 )
 from tests.integration.order.harness import OrderHarness
+from tests.support.event_delivery import deliver, read_outbox
 
 PARTICIPANT_EVENTS = [event for step in STEPS for event in step.events]
 

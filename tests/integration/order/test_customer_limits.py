@@ -17,8 +17,8 @@ from payment.provider import DECLINE_CODES, REQUEST_REJECTED
 from tests.conftest import DatabaseFactory
 from tests.integration.order.api_harness import ADDRESS, open_api
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
-from tests.running_service import describe, together
-from tests.shop_settings import DEFAULT_ORDER_LIMITS
+from tests.support.running_service import describe, together
+from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 
 UNFINISHED, FAILED = "too-many-unfinished-orders", "too-many-failed-orders"
 

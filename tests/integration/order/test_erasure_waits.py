@@ -10,8 +10,8 @@ from order.api import erasure
 from order.erasure_saga import EndedOrders, ErasureInput
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
-from tests.tokens import called_by
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import called_by
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 async def test_a_quarantined_order_delays_only_its_own_customer(orders: OrderHarness) -> None:

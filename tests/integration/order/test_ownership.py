@@ -16,8 +16,8 @@ from shop.order.v1 import products_pb2, products_pb2_grpc
 from shop.scopes import ORDERS, PAYMENTS
 from tests.integration.order.api_harness import ADDRESS, GrpcOrderClient, OrderApi, open_api
 from tests.integration.order.harness import OrderHarness
-from tests.tokens import bearer, sign_in
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import bearer, sign_in
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 BODY = {"lines": [{"sku": "lamp", "quantity": 2}], "card_token": "tok_ok", "ship_to": ADDRESS}
 MISSING_ID = "ord_" + "0" * 32

@@ -13,7 +13,7 @@ from order.checkout.coordinator import sagas
 from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import ADDRESS, MIGRATIONS, OrderHarness, open_orders
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 async def place(key: str, wait_seconds: float = 0) -> Order:

@@ -13,7 +13,6 @@ from order.schemas import OrderOut
 from shop.events.v1.events_pb2 import ShipmentDispatched
 from shop.topics import SHIPMENTS
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
 from tests.integration.order.api_harness import NormalisedOrderResponse, OrderApi, OrderClient, open_api
@@ -22,7 +21,8 @@ from tests.integration.order.harness import (
     OrderHarness,
     open_orders,
 )
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.event_delivery import deliver
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 WAIT_SECONDS = 60
 

@@ -9,7 +9,7 @@ from sqlalchemy.schema import CreateTable
 from tests.conftest import DatabaseFactory
 from tests.integration.participant import visas
 from tests.integration.participant.hotels import Base, service
-from tests.running_service import RunningService, run_service
+from tests.support.running_service import RunningService, run_service
 
 SEED_SQL = (
     *(str(CreateTable(table).compile(dialect=postgresql.dialect())) for table in Base.metadata.sorted_tables),  # type: ignore[no-untyped-call]

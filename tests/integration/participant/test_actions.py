@@ -13,8 +13,8 @@ from dockyard.messaging.outbox import Publisher
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Reservation, Rooms, reserve
-from tests.participant_commands import make_command, send_batch, summarise
-from tests.running_service import RunningService, describe, run_service, together
+from tests.support.participant_commands import make_command, send_batch, summarise
+from tests.support.running_service import RunningService, describe, run_service, together
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, HOLD, PREPARE = ExecutionMode.IMMEDIATE, ExecutionMode.RESERVE, ExecutionMode.PREPARE

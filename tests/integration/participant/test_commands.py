@@ -7,7 +7,7 @@ import pytest
 from dockyard import Service, Transaction
 from dockyard.commands.command_handler import CommandResult
 from tests.integration.participant.hotels import Reservation, Rooms, phone_in, walk_in
-from tests.running_service import RunningService, describe, together
+from tests.support.running_service import RunningService, describe, together
 
 COUNT_INVOCATIONS = "SELECT count(*) FROM journal"
 

@@ -32,7 +32,6 @@ from dockyard.participant.external.recovery import CONCURRENT_CALLS_MAX
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.participant.test_hold_resolution import FixedCoordinator
 from tests.integration.participant.test_retention import EndedExcept, age, old_ids
 from tests.integration.participant.visas import (
@@ -45,9 +44,10 @@ from tests.integration.participant.visas import (
     create_service,
     describe_event,
 )
-from tests.jobs import run_jobs
-from tests.running_service import COUNT_LOCK_WAITERS, RunningService, describe, run_service, together
-from tests.waiting import until
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.jobs import run_jobs
+from tests.support.running_service import COUNT_LOCK_WAITERS, RunningService, describe, run_service, together
+from tests.support.waiting import until
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode

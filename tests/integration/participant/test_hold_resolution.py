@@ -12,9 +12,9 @@ from dockyard.v1 import coordination_pb2
 from tests.integration.edge.servers import closed_port
 from tests.integration.participant.hotels import RESERVE, Rooms, service
 from tests.integration.participant.stub_coordinator import serve_coordinator
-from tests.jobs import run_jobs
-from tests.running_service import RunningService, run_service
-from tests.waiting import until
+from tests.support.jobs import run_jobs
+from tests.support.running_service import RunningService, run_service
+from tests.support.waiting import until
 
 HOLD, PREPARE = ExecutionMode.RESERVE, ExecutionMode.PREPARE
 EXPIRE_HOLDS = "UPDATE dockyard.holds SET expires_at = now() - interval '1 s'"

@@ -15,12 +15,12 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.suspects import PARKED_LEVEL
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.registered_actions import ParticipantRuntime
-from tests.event_delivery import deliver
 from tests.integration.participant import test_pending_actions as pending
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate
 from tests.integration.participant.test_external_actions import Replica, open_replica
 from tests.integration.participant.visas import TRIPS, Application, Consulate, TripCancelled
-from tests.running_service import RunningService
+from tests.support.event_delivery import deliver
+from tests.support.running_service import RunningService
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, RESERVE, _ = ExecutionMode

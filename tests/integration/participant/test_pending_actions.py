@@ -30,14 +30,14 @@ from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.process.failpoints import arm
 from dockyard.testing.deadlines import END_ATTEMPTS, advance_deadlines
 from dockyard.v1 import participant_pb2
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate, create_service
 from tests.integration.participant.test_retention import EndedExcept, age
 from tests.integration.participant.visas import APPLY, TRIPS, Application, TripCancelled, Visa, describe_event
-from tests.jobs import PASS_TIME
-from tests.participant_commands import make_command, send_batch, summarise
-from tests.running_service import RunningService, describe, run_service, together
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.jobs import PASS_TIME
+from tests.support.participant_commands import make_command, send_batch, summarise
+from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 DO, UNDO = Operation.DO, Operation.UNDO
 ADVANCE = f"""

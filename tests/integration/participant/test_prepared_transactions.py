@@ -17,8 +17,8 @@ from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms
 from tests.integration.participant.hotels import service as hotels_service
-from tests.postgres_servers import private_postgres
-from tests.running_service import RunningService, run_service, together
+from tests.support.postgres_servers import private_postgres
+from tests.support.running_service import RunningService, run_service, together
 
 PREPARE = ExecutionMode.PREPARE
 POOL_SIZE = 4

@@ -16,7 +16,7 @@ from dockyard.idempotency.key_purge import KeyPurge, start_action_key_purge, sta
 from dockyard.participant.retention import DistributedTransactionPurge, start_transaction_purge
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, block, reserve, walk_in
-from tests.running_service import RunningService, describe, run_service, together
+from tests.support.running_service import RunningService, describe, run_service, together
 
 RETENTION_DAYS = 90
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM

@@ -12,9 +12,9 @@ from payment.main import service
 from shop.payment.v1 import payment_pb2_grpc
 from shop.scopes import PAYMENTS
 from tests.integration.psp.api_harness import API_KEY
-from tests.running_service import run_service
-from tests.shop_settings import PRIVATE_KEY
-from tests.tokens import sign_in
+from tests.support.running_service import run_service
+from tests.support.shop_settings import PRIVATE_KEY
+from tests.support.tokens import sign_in
 
 # The payment provider's response delay for the card `tok_slow`.
 SLOW_CARD_DELAY_SECONDS = 0.6

@@ -21,10 +21,10 @@ from tests.integration.payment.test_api import (
     post,
     provider_net_amounts,
 )
-from tests.participant_commands import make_command
-from tests.running_service import parse_problem
-from tests.tokens import bearer, sign_in
-from tests.waiting import WAIT_TIMEOUT_SECONDS as TIMEOUT
+from tests.support.participant_commands import make_command
+from tests.support.running_service import parse_problem
+from tests.support.tokens import bearer, sign_in
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS as TIMEOUT
 
 
 async def test_customers_with_the_subjects_of_real_providers_read_their_own_accounts(

@@ -22,11 +22,11 @@ from shop.payment.v1 import payment_pb2
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
-from tests.participant_commands import CONFIRM, DO, UNDO, make_command, send_batch
-from tests.running_service import parse_problem, rows
-from tests.shop_settings import ENCRYPTOR
-from tests.tokens import called_by
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.participant_commands import CONFIRM, DO, UNDO, make_command, send_batch
+from tests.support.running_service import parse_problem, rows
+from tests.support.shop_settings import ENCRYPTOR
+from tests.support.tokens import called_by
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # REST API.
 

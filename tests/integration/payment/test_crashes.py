@@ -31,15 +31,15 @@ from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
 from shop.scopes import PAYMENTS
 from tests.conftest import DatabaseFactory
-from tests.forked_service import ForkedService
 from tests.integration.psp.api_harness import API_KEY, NO_MERCHANT
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
-from tests.jobs import END_DELAYS
-from tests.participant_commands import CONFIRM, DO, PREPARE, RESERVE, UNDO, make_command, send_batch
-from tests.running_service import rows
-from tests.shop_settings import PRIVATE_KEY
-from tests.tokens import AUTH_SETTINGS, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.forked_service import ForkedService
+from tests.support.jobs import END_DELAYS
+from tests.support.participant_commands import CONFIRM, DO, PREPARE, RESERVE, UNDO, make_command, send_batch
+from tests.support.running_service import rows
+from tests.support.shop_settings import PRIVATE_KEY
+from tests.support.tokens import AUTH_SETTINGS, bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 RECOVERY_TIMEOUT_SECONDS = 60.0
 COMMIT_BEFORE, COMMIT_AFTER = commit_failpoints(service.name)

@@ -14,7 +14,6 @@ from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
 from shop.topics import CHECKOUTS
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
 from tests.integration.payment.test_api import (
     EUR_49,
@@ -23,8 +22,9 @@ from tests.integration.payment.test_api import (
     provider_net_amounts,
     retry_until_finished,
 )
-from tests.participant_commands import CONFIRM, DO, UNDO, fetch_trail
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.participant_commands import CONFIRM, DO, UNDO, fetch_trail
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE, RESERVE, PREPARE = (
     participant_pb2.EXECUTION_MODE_UNSPECIFIED,

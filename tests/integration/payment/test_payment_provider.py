@@ -25,8 +25,8 @@ from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
 from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, serve_psp
-from tests.tracing import in_trace
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tracing import in_trace
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 RawHttpResponseWriter = Callable[[asyncio.StreamWriter], Awaitable[None]]
 

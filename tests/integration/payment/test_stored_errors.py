@@ -14,10 +14,10 @@ from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import serve_payment
 from tests.integration.payment.test_api import payment_body, post, provider_net_amounts
 from tests.integration.payment.test_payment_provider import authorise_payment, build_payment, open_provider
-from tests.jobs import run_jobs
-from tests.running_service import parse_problem, rows
-from tests.tokens import bearer
-from tests.waiting import until
+from tests.support.jobs import run_jobs
+from tests.support.running_service import parse_problem, rows
+from tests.support.tokens import bearer
+from tests.support.waiting import until
 
 
 def start_fault(error: str) -> None:

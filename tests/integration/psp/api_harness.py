@@ -12,7 +12,7 @@ from dockyard.clock import Clock
 from psp.main import service
 from psp.service import MIGRATIONS, PspSettings
 from tests.integration.edge.servers import serve_http
-from tests.tokens import AUTH_SETTINGS
+from tests.support.tokens import AUTH_SETTINGS
 
 __all__ = ["API_KEY", "MIGRATIONS", "NO_MERCHANT", "WEBHOOK_SECRET", "serve_psp"]
 

@@ -15,9 +15,9 @@ from psp.models import Base
 from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, serve_psp
-from tests.running_service import parse_problem
-from tests.tokens import bearer
-from tests.waiting import until
+from tests.support.running_service import parse_problem
+from tests.support.tokens import bearer
+from tests.support.waiting import until
 
 
 @pytest_asyncio.fixture

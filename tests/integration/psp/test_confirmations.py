@@ -17,7 +17,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.integration.psp.api_harness import MIGRATIONS, WEBHOOK_SECRET, serve_psp
 from tests.integration.psp.test_api import authorise, charge, list_charges, reverse
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @dataclass

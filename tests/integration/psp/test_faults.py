@@ -18,7 +18,7 @@ from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, NO_MERCHANT, serve_psp
 from tests.integration.psp.test_api import charge
-from tests.tokens import AUTH_SETTINGS, bearer
+from tests.support.tokens import AUTH_SETTINGS, bearer
 
 PRODUCTION = {"auth_issuer": "http://127.0.0.1:1", "auth_development_key": ""}
 OUTAGE = {"seconds": 10, "error": "unavailable"}

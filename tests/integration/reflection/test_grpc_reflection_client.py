@@ -16,8 +16,8 @@ from dockyard_cli.commands.call import GrpcCallError, ReflectionClient
 from dockyard_cli.local.ports import free_port
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import closed_port
-from tests.tokens import allow_all
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import allow_all
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 

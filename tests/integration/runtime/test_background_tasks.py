@@ -24,11 +24,11 @@ from shop.service_names import PARTICIPANTS
 from shop.topics import TOPICS
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
-from tests.server_processes import NAMESPACE
-from tests.shop_settings import PRIVATE_KEY, PUBLIC_KEY
-from tests.shop_system import SERVICES, migrations_of
-from tests.tokens import ISSUER
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.server_processes import NAMESPACE
+from tests.support.shop_settings import PRIVATE_KEY, PUBLIC_KEY
+from tests.support.shop_system import SERVICES, migrations_of
+from tests.support.tokens import ISSUER
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
 INJECTION_DELAY_SECONDS = 0.01

@@ -14,7 +14,7 @@ from dockyard.telemetry import metrics, names
 from dockyard_cli.local.status import ServiceHealthMetrics, parse_health
 from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
-from tests.shop_system import migrations_of
+from tests.support.shop_system import migrations_of
 
 CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int]]] = {
     "order": (

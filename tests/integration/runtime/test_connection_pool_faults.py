@@ -17,7 +17,7 @@ from dockyard.errors import StartupError, UnavailableError
 from lab.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
-from tests.pgbouncer import pgbouncer
+from tests.support.pgbouncer import pgbouncer
 
 BACKEND = text("SELECT pg_backend_pid()")
 WRITE = text("CREATE TABLE IF NOT EXISTS lamps ()")

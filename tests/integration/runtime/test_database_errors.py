@@ -21,7 +21,7 @@ from dockyard.telemetry import metrics
 from lab.drill.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 ADD = text("INSERT INTO lamps VALUES (:lit)")
 COUNT = text("SELECT count(*) FROM lamps")

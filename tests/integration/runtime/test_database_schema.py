@@ -32,9 +32,9 @@ from tests.integration.erasure.club import (
     address_of,
     invitation,
 )
-from tests.running_service import RunningService, rows, run_service
-from tests.server_processes import NAMESPACE
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.running_service import RunningService, rows, run_service
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SELECT_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'dockyard'"
 CREATE_DECOYS = f"""

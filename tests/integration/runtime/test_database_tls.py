@@ -21,7 +21,7 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import server_user
 from dockyard_cli.system import HOST
 from psp.service import MIGRATIONS
-from tests.postgres_servers import private_postgres
+from tests.support.postgres_servers import private_postgres
 
 IS_ENCRYPTED = text("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
 

@@ -17,7 +17,7 @@ from dockyard.db import schema
 from dockyard.db.database import Database
 from dockyard.errors import StartupError
 from tests.conftest import DatabaseFactory
-from tests.waiting import until
+from tests.support.waiting import until
 
 BLOCK = "with op.get_context().autocommit_block():"
 BUILD_INDEX = "    op.execute('CREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS by_id ON lamps (id)')"

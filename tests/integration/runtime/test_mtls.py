@@ -22,8 +22,8 @@ from dockyard_cli.dev_ca import create_ca, issue_certificate
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from tests.shop_system import SHOP
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.shop_system import SHOP
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE_SCRIPT = """
 import sys
@@ -34,7 +34,7 @@ from dockyard.grpc.server import create_server
 from dockyard.http.app import create_admin_app, create_app
 from dockyard.service.serve import ServiceComponents, ServiceDefinition, main
 from dockyard.settings import ServiceSettings
-from tests.tokens import allow_all
+from tests.support.tokens import allow_all
 
 @asynccontextmanager
 async def build(settings):

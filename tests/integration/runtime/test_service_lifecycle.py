@@ -13,7 +13,7 @@ import pytest
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # A service with one background task, whose body the test supplies. It sends itself SIGTERM on the task's third run.
 SERVICE_SCRIPT = """

@@ -17,7 +17,7 @@ from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import UnavailableError
 from tests.conftest import DatabaseFactory
-from tests.temp_databases import rolled_back
+from tests.support.temp_databases import rolled_back
 
 ADD = text("INSERT INTO lamps VALUES (:id, '{}')")
 IDS = text("SELECT id FROM lamps ORDER BY id")

@@ -9,7 +9,7 @@ from dockyard import Service, StartupError, Topic, Transaction
 from dockyard.db.database import Database
 from dockyard.service.stored_names import KINDS, StoredName, register_names
 from tests.conftest import DatabaseFactory
-from tests.running_service import rows, run_service
+from tests.support.running_service import rows, run_service
 
 STATE = {
     "command": ("old", "jobs (kind, key) VALUES ('timer:old', '')"),

@@ -25,9 +25,9 @@ from dockyard.messaging.relay import OutboxRelay
 from dockyard.network.redis_client import open_redis
 from tests.integration.messaging.harness import TOPIC, make_event
 from tests.integration.runtime.test_connection_pool_faults import open_database
-from tests.postgres_servers import PrivatePostgres, restartable_postgres
-from tests.server_processes import NAMESPACE
-from tests.waiting import until
+from tests.support.postgres_servers import PrivatePostgres, restartable_postgres
+from tests.support.server_processes import NAMESPACE
+from tests.support.waiting import until
 
 INSERT = text("INSERT INTO lamps DEFAULT VALUES")
 COUNT = text("SELECT count(*) FROM lamps")

@@ -4,7 +4,7 @@ import pytest
 
 from tests.conftest import DatabaseFactory
 from tests.integration.shipping.harness import open_shipping
-from tests.running_service import RunningService
+from tests.support.running_service import RunningService
 
 
 @pytest.fixture

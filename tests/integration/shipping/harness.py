@@ -14,9 +14,9 @@ from shop.kernel.v1.kernel_pb2 import Address
 from shop.shipping.v1.shipping_pb2 import BookShipment, Carrier, ZoneCapacity
 from shop.topics import ORDERS
 from tests.conftest import DatabaseFactory
-from tests.event_delivery import deliver
 from tests.fakes.manual_clock import ManualClock
-from tests.running_service import RunningService, run_service
+from tests.support.event_delivery import deliver
+from tests.support.running_service import RunningService, run_service
 
 TOTAL_CAPACITY = 4
 

@@ -9,9 +9,9 @@ from shop.scopes import STAFF
 from shop.shipping.v1 import shipping_pb2 as pb
 from shop.shipping.v1.shipping_pb2_grpc import ShippingServiceStub
 from tests.integration.shipping.harness import address, book, confirm, confirm_order, status
-from tests.running_service import RunningService
-from tests.tokens import sign_in
-from tests.waiting import WAIT_TIMEOUT_SECONDS as TIMEOUT
+from tests.support.running_service import RunningService
+from tests.support.tokens import sign_in
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS as TIMEOUT
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 

@@ -17,7 +17,6 @@ from shop.actions import BOOK_SHIPMENT
 from shop.events.v1 import events_pb2 as events
 from shop.shipping.v1.shipping_pb2 import BookShipment
 from shop.topics import CHECKOUTS, SHIPMENTS
-from tests.event_delivery import deliver, read_outbox
 from tests.integration.shipping.harness import (
     TOTAL_CAPACITY,
     address,
@@ -29,7 +28,8 @@ from tests.integration.shipping.harness import (
     set_capacity,
     status,
 )
-from tests.running_service import RunningService, describe, together
+from tests.support.event_delivery import deliver, read_outbox
+from tests.support.running_service import RunningService, describe, together
 
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode.IMMEDIATE, ExecutionMode.RESERVE, ExecutionMode.PREPARE
 

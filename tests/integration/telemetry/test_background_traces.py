@@ -6,9 +6,9 @@ from datetime import datetime
 from dockyard import Saga, SagaRun, Service, Transaction
 from dockyard.telemetry.tracing import UNTRACED, UNTRACED_TRACEPARENT, current_ids, use_context
 from tests.conftest import DatabaseFactory
-from tests.running_service import run_service
-from tests.tracing import in_trace, recording
-from tests.waiting import until
+from tests.support.running_service import run_service
+from tests.support.tracing import in_trace, recording
+from tests.support.waiting import until
 
 
 @dataclass(frozen=True)

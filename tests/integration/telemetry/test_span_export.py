@@ -14,7 +14,7 @@ from dockyard_cli.system import HOST
 from dockyard_cli.traces.otlp_receiver import run_receiver
 from dockyard_cli.traces.spans import decode_spans
 from dockyard_cli.traces.store import SpanStore
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SpanExportRunner = Callable[..., list[ExportTraceServiceRequest]]
 

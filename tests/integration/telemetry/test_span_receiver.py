@@ -9,7 +9,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 
 from dockyard_cli.traces.otlp_receiver import SERVICE, run_receiver
 from dockyard_cli.traces.store import SpanStore
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 MB = 1_000_000
 OtlpRequestSender = Callable[[bytes, grpc.Compression], bytes]

@@ -12,8 +12,8 @@ from dockyard.clock import SystemClock
 from dockyard.timers.schedules import Schedule
 from tests.conftest import DatabaseFactory
 from tests.integration.timers.reminders import INSERT_SENT, SEED_SQL
-from tests.running_service import RunningService, rows, run_service
-from tests.waiting import until
+from tests.support.running_service import RunningService, rows, run_service
+from tests.support.waiting import until
 
 YEARLY = "0 3 1 1 *"
 SELECT_DUE = "SELECT scheduled_at FROM dockyard.jobs"

@@ -17,10 +17,10 @@ from dockyard.jobs.queue import FAILURES_MAX, JOBS_BACKLOG, JobQueue
 from examples.how_to import timers as library
 from tests.conftest import DatabaseFactory
 from tests.integration.timers.reminders import SEED_SQL, Reminder, Replica
-from tests.jobs import pass_time, run_jobs
-from tests.running_service import RunningService, rows, run_service
-from tests.tracing import recording
-from tests.waiting import until
+from tests.support.jobs import pass_time, run_jobs
+from tests.support.running_service import RunningService, rows, run_service
+from tests.support.tracing import recording
+from tests.support.waiting import until
 
 NOW = timedelta()
 

@@ -8,7 +8,7 @@ import pytest
 
 from dockyard.testing.running_system import run_system
 from dockyard_cli.system import System
-from tests.temp_databases import change_schema
+from tests.support.temp_databases import change_schema
 
 SELECT_RUNS = "SELECT name, count(*), min(late), max(late) FROM runs GROUP BY name"
 

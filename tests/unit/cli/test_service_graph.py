@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from dockyard_cli.console.graph import lay_out
-from tests.shop_system import SHOP
+from tests.support.shop_system import SHOP
 
 
 def test_calls_that_touch_have_different_lanes() -> None:

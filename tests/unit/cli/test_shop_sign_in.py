@@ -9,7 +9,7 @@ from joserfc.jwk import ECKey
 
 from shop.scopes import ORDERS
 from shop_cli.options import sign_in
-from tests.tokens import ISSUER
+from tests.support.tokens import ISSUER
 
 OWN_URL, FOREIGN_URL = "http://order:8101", "http://elsewhere:8101"
 

@@ -13,7 +13,7 @@ from dockyard.clock import SystemClock
 from dockyard.errors import UnauthenticatedError
 from dockyard_cli.console.links import redeem_code, sign_in_link
 from dockyard_cli.remote_deployment import RemoteDeployment
-from tests.tokens import ISSUER
+from tests.support.tokens import ISSUER
 
 PLATFORM = RemoteDeployment({}, {}, ISSUER.private_key)
 USER = "grace.hopper"

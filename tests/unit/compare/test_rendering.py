@@ -9,7 +9,7 @@ from rich.console import Console
 from lab.compare.plan import COORDINATION_MODES
 from lab.compare.result import ComparisonResult, encode_schema
 from lab.compare.result_table import render_comparison
-from tests.shop_system import ROOT
+from tests.support.shop_system import ROOT
 from tests.unit.compare.result_factories import make_comparison, make_mode_result, with_violations
 
 

@@ -3,7 +3,7 @@ import msgspec
 from dockyard.errors import DockyardError, RejectedError
 from dockyard.http.problem_details import Problem, problem_response, to_http_status
 from dockyard.http.problem_types import ADVICE_BY_ERROR
-from tests.tracing import in_trace
+from tests.support.tracing import in_trace
 from tests.unit.edge.error_hierarchy_helpers import unmapped_errors
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"

@@ -21,7 +21,7 @@ from lab.load.http_client import HttpConnection
 from lab.load.order_generator import UNKNOWN_SKU, GeneratedOrder, generate_orders
 from shop.coordination_modes import CoordinationMode
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 HOST = "127.0.0.1"
 StubHttpResponse = tuple[int, dict[str, str]]

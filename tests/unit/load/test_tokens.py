@@ -17,9 +17,9 @@ from lab.load.closed_loop import LoadResults, open_http_clients, run_closed_loop
 from lab.load.open_loop import OpenLoopLoadGenerator
 from lab.load.order_generator import GeneratedOrder, generate_orders
 from lab.load.tokens import sign_tokens
-from tests.tokens import ISSUER
+from tests.support.tokens import ISSUER
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 from tests.unit.load.test_closed_loop_client import HOST, StubHttpResponse, stub_order_service
-from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
 TOKEN = "the-token"

@@ -25,7 +25,7 @@ from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatform
 from shop.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.fakes.manual_clock import ManualClock
-from tests.shop_system import SERVICES, SHOP
+from tests.support.shop_system import SERVICES, SHOP
 
 DATABASE = "postgresql://dockyard_order:secret@127.0.0.1:5432/dockyard_order"
 REDIS = "redis://:secret@127.0.0.1:6379/0"

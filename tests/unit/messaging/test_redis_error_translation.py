@@ -12,7 +12,7 @@ from redis.exceptions import RedisError
 from dockyard.errors import UnavailableError
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.integration.messaging.harness import make_event
-from tests.server_processes import NAMESPACE
+from tests.support.server_processes import NAMESPACE
 
 STREAM = "trips:trips:0"
 

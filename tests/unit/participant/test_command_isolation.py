@@ -30,8 +30,8 @@ from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.v1 import participant_pb2
 from tests.integration.edge.servers import serve_grpc
-from tests.participant_commands import make_command, send_batch, summarise
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.participant_commands import make_command, send_batch, summarise
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CLOCK = SystemClock()
 HUGE = "x" * 5_000_000

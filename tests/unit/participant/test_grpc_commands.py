@@ -20,8 +20,8 @@ from dockyard.participant.grpc_commands import BatchRunner, CommandExecutor, dec
 from dockyard.request.metadata import Priority, RequestMetadata, current_request, use_request_metadata
 from dockyard.telemetry.tracing import current_ids, save_context
 from dockyard.v1 import participant_pb2
-from tests.participant_commands import DO, UNDO, summarise
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.participant_commands import DO, UNDO, summarise
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 UNAVAILABLE, IN_DOUBT = "FAULT_KIND_UNAVAILABLE", "FAULT_KIND_IN_DOUBT"
 # By action name: the error that the command raises, and the result that the coordinator receives.

@@ -11,7 +11,7 @@ from dockyard.resilience.concurrency_limit import EXPIRY_FACTOR, LATENCY_TOLERAN
 from dockyard.telemetry.metrics import IN_FLIGHT
 from tests.fakes.client_task_group import ClientTaskGroup
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 QUEUE_MAX = 40
 NO_LOAD_SECONDS = 0.001

@@ -11,7 +11,7 @@ from dockyard.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.hedge import SAMPLES_MIN
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 TIMEOUT_SECONDS = 5.0
 

@@ -16,7 +16,7 @@ from dockyard.process.background_tasks import SupervisedTask, assign_task_names,
 from dockyard.process.restart_policy import RestartPolicy
 from dockyard.telemetry import metrics
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 POLICY = RestartPolicy(initial_delay_seconds=1.0, delay_seconds_max=1.0, stable_seconds=10.0)
 

@@ -21,8 +21,8 @@ from dockyard.errors import (
 )
 from dockyard.request.metadata import ClientDisconnectFlag, RequestMetadata, use_request_metadata
 from tests.fakes.manual_clock import ManualClock
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
-from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HOUR_SECONDS = 3600.0
 

@@ -7,7 +7,7 @@ from dockyard.db.purge import PurgeTask
 from dockyard.errors import UnavailableError
 from dockyard.telemetry import metrics
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 INTERVAL_SECONDS = 60
 

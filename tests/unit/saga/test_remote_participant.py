@@ -23,7 +23,7 @@ from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.v1 import participant_pb2
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.fake_participant import run_until_idle
-from tests.tracing import in_trace
+from tests.support.tracing import in_trace
 
 
 @dataclass(frozen=True)

@@ -61,8 +61,8 @@ from tests.simulation.fake_participant import (
     reliable_network,
     run_until_idle,
 )
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 from tests.unit.saga.step_builders import Request, pivot, remote, retriable, step
-from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CHECKOUT = SagaPlan("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
 SAGAS = [CHECKOUT]

@@ -16,9 +16,9 @@ from dockyard.saga.log_entries import StepDone, StepFailed, StepRejected
 from dockyard.saga.state_machine import DoStepInstruction, SagaState
 from dockyard.saga.step_invoker import ActivityAttempt, StepInvoker
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
+from tests.support.waiting import work_for
 from tests.unit.saga.step_builders import Request, pivot, remote, retriable, step
 from tests.unit.saga.test_scheduler import running_scheduler
-from tests.waiting import work_for
 
 HUGE = "x" * 5_000_000
 RequestFunction = Callable[[SagaRun[Any]], Any]

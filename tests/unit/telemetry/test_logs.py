@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from dockyard.telemetry.logs import configure_logging, get_logger
-from tests.tracing import in_trace
+from tests.support.tracing import in_trace
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 

@@ -21,7 +21,7 @@ from dockyard.telemetry.tracing import (
     save_context,
     use_context,
 )
-from tests.tracing import in_trace
+from tests.support.tracing import in_trace
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 SAMPLED = f"00-{TRACE_ID}-b7ad6b7169203331-01"

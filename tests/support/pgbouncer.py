@@ -12,7 +12,7 @@ import pytest
 
 from dockyard_cli.local.child_process import server_user
 from dockyard_cli.local.ports import free_port
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @asynccontextmanager

@@ -35,14 +35,14 @@ context = multiprocessing.get_context("forkserver")
 context.set_forkserver_preload(
     [
         *(f"{service}.main" for service in SERVICE_NAMES),
-        "tests.forked_platform",
+        "tests.support.forked_platform",
         "dockyard_cli.cli",
         # The services import these lazily.
         "cryptography.hazmat.primitives.asymmetric.rsa",
         "dockyard.db.schema",
         "pydantic.v1",
         "opentelemetry.exporter.otlp.proto.grpc.trace_exporter",
-        "tests.forkserver_preload",
+        "tests.support.forkserver_preload",
     ]
 )
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from dockyard_cli import System
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 SHOP = System.load(ROOT / "dockyard.toml")
 SERVICES = tuple(SHOP.services.values())
 

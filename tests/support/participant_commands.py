@@ -7,8 +7,8 @@ import grpc
 from dockyard.grpc.client import call_unary
 from dockyard.participant.action import Action
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from tests.tokens import PEER_METADATA
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.tokens import PEER_METADATA
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 RequestT = TypeVar("RequestT")
 

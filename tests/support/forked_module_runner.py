@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.forked_service import context
+from tests.support.forked_service import context
 
 
 def run(

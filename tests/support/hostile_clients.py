@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # RFC 9113: the connection preface, the frame types and their flags, and the defaults.
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"

@@ -18,7 +18,7 @@ from dockyard_cli.local.postgres import (
     find_binaries,
     init_data_directory,
 )
-from tests.server_processes import start_postgres, stop_postgres
+from tests.support.server_processes import start_postgres, stop_postgres
 
 # Tests kill processes but never cut power, so data is safe once the kernel has it. Without fsync, creating and dropping
 # databases is five times as fast.

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import process_logs
+from tests.support import process_logs
 
 
 @contextmanager

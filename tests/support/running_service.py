@@ -17,9 +17,9 @@ from dockyard.grpc.client import create_channel
 from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
-from tests import kept_connections
-from tests.tokens import AUTH_SETTINGS, bearer
-from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support import kept_connections
+from tests.support.tokens import AUTH_SETTINGS, bearer
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 COUNT_LOCK_WAITERS = """
     SELECT count(*) FROM pg_stat_activity

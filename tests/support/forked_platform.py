@@ -19,7 +19,7 @@ from dockyard_cli.local.forked_module import run_module_and_exit
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.supervisor import Supervisor
-from tests.forked_service import context
+from tests.support.forked_service import context
 
 
 def start(home: PlatformHomeDirectory, options: PlatformOptions) -> "Connection[object, str]":

@@ -7,7 +7,7 @@ LINE = re.compile(r"^(tests/\S+)(?: +# (.+))?$", re.MULTILINE)
 # The guarantees and patterns that each directory or test id covers.
 QUICK_TESTS: dict[str, list[str]] = {
     test: covered.split("; ") if covered else []
-    for test, covered in LINE.findall(Path(__file__).with_name("quick.txt").read_text())
+    for test, covered in LINE.findall((Path(__file__).parents[1] / "quick.txt").read_text())
 }
 
 

@@ -9,7 +9,7 @@ from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import stream_for
 from shop.topics import CHECKOUTS
-from tests.server_processes import NAMESPACE
+from tests.support.server_processes import NAMESPACE
 
 EVENT_TIME = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.jobs.queue import JobQueue
-from tests.running_service import rows
+from tests.support.running_service import rows
 
 END_DELAYS = "UPDATE dockyard.jobs SET due_at = now() WHERE due_at > now() AND scheduled_at <= now()"
 PASS_TIME = """

@@ -1,0 +1,1 @@
+"""The servers, clients and waits that several suites share."""
