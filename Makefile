@@ -282,7 +282,7 @@ types: $(STAMP)
 # Check the protobuf files for stale stubs, lint errors and breaking changes.
 .PHONY: proto-check
 proto-check: proto
-	@git diff --exit-code -- proto "*_pb2*" && \
+	@git diff --exit-code -- "*.proto" "*_pb2*" && \
 	  test -z "$$(git ls-files --others --exclude-standard proto "*_pb2*")" || { \
 	  echo "The generated stubs are out of date: run make proto and commit the changes." >&2; exit 1; }
 	$(BIN)/buf lint proto

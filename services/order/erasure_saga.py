@@ -1,7 +1,7 @@
 """The saga that erases a customer: it waits for their open orders, and then calls every service. See ADR 29.
 
 No step can be compensated, so the first one is the pivot. A step that fails, or waits for 30 days, parks the saga.
-The last step may start another saga, so it is declared next to the coordinator, in saga.py.
+The last step may start another saga, so it is declared next to the coordinator, in checkout/coordinator.py.
 """
 
 from dataclasses import dataclass, replace

@@ -169,7 +169,7 @@ def test_compose_containers_have_no_privileges() -> None:
 
 
 @pytest.mark.parametrize(
-    "file", sorted(path.name for path in ROOT.glob("docker-compose*.yml") if "override" not in path.name)
+    "file", ["docker-compose.yml", *sorted(f"deploy/{path.name}" for path in ROOT.glob("deploy/docker-compose*.yml"))]
 )
 def test_compose_mounts_nothing_from_the_checkout(file: str) -> None:
     """The containers' users cannot read a checkout that was made with umask 027."""

@@ -205,7 +205,8 @@ def _add_entry(text: str, system: System, service: NewService, caller: str) -> s
 def _find_saga(system: System, service: str) -> tuple[str, str]:
     for source in system.sources:
         for path in sorted(Path(source, system.services[service].package).rglob("*.py")):
-            if match := SAGA_DECLARATION.search(path.read_text(encoding="utf-8", errors="replace")):
+            text = path.read_text(encoding="utf-8", errors="replace")
+            if (match := SAGA_DECLARATION.search(text)) and f"{match[1]}.undo(" not in text:  # Not a cancellation.
                 return str(path), match[1]
     return "", ""
 

@@ -59,7 +59,7 @@ class OrderHarness:
 
     async def place(self, coordination: str = CHOREOGRAPHED, *skus: str, customer_id: str = "ada") -> str:
         """Store an order for two of each product, without admission control, and return its id."""
-        handlers, order_id = self.package.handlers, self.service.context.ids.new("ord")
+        handlers, order_id = self.package.write.commands, self.service.context.ids.new("ord")
         request = OrderRequest(
             customer_id, tuple(OrderLine(sku, 2) for sku in skus or ("lamp",)), ADDRESS, coordination
         )
@@ -81,13 +81,13 @@ class OrderHarness:
         """Request an order's cancellation as its customer. Return its new status or the error code."""
         try:
             with called_by("ada"):
-                return str((await self.package.api_common.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
+                return str((await self.package.api.ordering.cancel(order_id, "rain", f"cancel-{order_id}", 0)).status)
         except DockyardError as error:
             return error.code
 
     async def project(self) -> None:
         """Bring the read model up to date, for tests without background tasks."""
-        projector = self.service.registry.context.get(self.package.read_model.order_view._create_projector)
+        projector = self.service.registry.context.get(self.package.read.projection.order_view._create_projector)
         while await projector.step():
             pass
 

@@ -249,7 +249,7 @@ async def test_participants_keep_their_records_of_unfinished_checkouts(operator:
     await orders.project()
     await orders.rows("UPDATE dockyard.tracked_choreographies SET last_progress_at = now() - interval '91 days'")
 
-    outcomes = orders.package.saga.sagas._running().outcomes
+    outcomes = orders.package.checkout.coordinator.sagas._running().outcomes
     assert await outcomes.list_ended([*unfinished, finished]) == [finished]
     assert await outcomes.list_retained("ord_0", "ord_1") == sorted(unfinished)
 

@@ -19,7 +19,7 @@ from dockyard.messaging.topics import published_streams
 from dockyard.resilience import admission
 from order.api import ordering
 from order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE, Address, OrderLine, OrderRequest
-from order.limits import admission as order_admission
+from order.limits import rate_limit
 from shop.events.v1 import events_pb2
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import order_pb2, order_pb2_grpc
@@ -164,7 +164,7 @@ async def test_overload_sheds_lists_and_timelines_but_not_single_orders(
 
 
 async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(order_admission, "RATE_LIMIT_WINDOW_SECONDS", 3600)
+    monkeypatch.setattr(rate_limit, "RATE_LIMIT_WINDOW_SECONDS", 3600)
     async with serve_order_service(url, rate_limit_orders_per_10s=1) as (http, channel):
         first = await post_order(http, TCC)
         assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'
@@ -193,7 +193,7 @@ async def test_an_invalid_order_uses_no_quota_and_each_error_is_reported_once(ur
 
 
 async def test_retries_get_their_order_without_quota_or_capacity(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(order_admission, "RATE_LIMIT_WINDOW_SECONDS", 3600)
+    monkeypatch.setattr(rate_limit, "RATE_LIMIT_WINDOW_SECONDS", 3600)
     limits: dict[str, Any] = {"rate_limit_orders_per_10s": 2, "orders_in_flight_max": 2}
     async with serve_order_service(url, order_latency_target_seconds=300, **limits) as (http, channel):
         first = await post_order(http, TCC)

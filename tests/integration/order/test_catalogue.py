@@ -56,7 +56,7 @@ async def inventory() -> GatedInventoryServicer:
 async def orders(
     make_database: DatabaseFactory, inventory: GatedInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[OrderHarness]:
-    monkeypatch.setattr("order.catalogue.INVENTORY_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
+    monkeypatch.setattr("order.products.catalogue.INVENTORY_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
     server = grpc.aio.server()
     inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
     peers = {"inventory": f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"}
@@ -92,7 +92,7 @@ async def test_only_a_missing_product_needs_inventory(make_database: DatabaseFac
 async def test_fetch_times_out_when_inventory_does_not_respond(
     inventory: GatedInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("order.catalogue.INVENTORY_TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr("order.products.catalogue.INVENTORY_TIMEOUT_SECONDS", 0.05)
     inventory.gate.clear()
     with pytest.raises(UnavailableError):
         await catalogue().ensure_loaded(["kite"])

@@ -91,7 +91,7 @@ async def test_checkouts_that_cannot_be_aborted_are_parked_without_blocking_othe
     await consume(orders, shipment_booked(confirmed))
     async with orders.service.transaction() as tx:
         await orders.rows("DELETE FROM dockyard.tracked_choreographies WHERE transaction_id = $1", confirmed)
-        orders.package.choreography.checkouts.start(tx, confirmed, OrderPlaced())
+        orders.package.checkout.choreographed.checkouts.start(tx, confirmed, OrderPlaced())
     await stall(orders, unreadable, confirmed, healthy)
     assert await checkout_state(orders, healthy) == "aborted CheckoutAborted"
     assert "events cannot be read" in await parked_reason(orders, unreadable)

@@ -121,7 +121,7 @@ class PendingChargeModel:
             yield from _apply_local_rule(node, LOCAL_SERVICES.index(service), RULE_SETS[service].rules[event])
 
     def _track(self, node: CheckoutState, event: str) -> CheckoutState:
-        """Return the state after `order.choreography.track_progress`."""
+        """Return the state after the order service's tracker has handled an event."""
         if event == CHARGE_RULE.on_pending:
             tracker = WAITING if self.begins_wait(node) else node.tracker
             return node._replace(order=order_state_transitions.ask_customer(node.order), tracker=tracker)
