@@ -208,9 +208,9 @@ class TestShop:
     def test_all_modes_run_side_by_side(self, page: Page) -> None:
         place_order(page, "all", zone="AQ")
 
-        for mode in MODES:
-            expect(status(page, mode)).to_have_text("compensated")
         words = ["compensated", "compensated", "cancelled", "rolled back"]
+        for mode, word in zip(MODES, words, strict=True):
+            expect(status(page, mode)).to_have_text(word)
         expect(page.locator(".step", has_text="payment").locator(".badge")).to_have_text(words)
         refund, release = ["Charge 49.99 EUR", "Refund 49.99 EUR"], ["Hold of 49.99 EUR, released"]
         expect(page.locator(".receipt p")).to_have_text(2 * refund + 2 * release)

@@ -27,6 +27,7 @@ def save(page: Page, name: str, height: int) -> None:
 
 def save_tiles(page: Page, name: str) -> None:
     """Save the order tiles with a margin, and without the line above them."""
+    page.evaluate("scrollTo(0, 0)")  # The box is relative to the viewport.
     box = page.locator("#orders").bounding_box()
     assert box is not None
     clip = FloatRect(x=box["x"] - 16, y=box["y"] + 2, width=box["width"] + 32, height=box["height"] + 14)
@@ -59,7 +60,9 @@ def take_screenshots(page: Page) -> None:
     save(page, "console-transaction", 1160)
 
     place_order(page, "all", zone="AQ")
-    expect(page.locator("#orders article > .row .badge.warn", has_text="compensated")).to_have_count(4)
+    expect(page.locator("#orders article > .row .badge.warn")).to_have_text(
+        ["compensated", "compensated", "cancelled", "rolled back"]
+    )
     expect(page.locator("#order-choreographed .back")).to_contain_text(["StockReturned", "PaymentRefunded"])
     save_tiles(page, "console-side-by-side")
 
