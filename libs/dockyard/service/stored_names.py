@@ -74,12 +74,14 @@ INSERT_NAMES = text(
 async def register_names(database: Database, declared: Collection[StoredName]) -> None:
     """Store the names of this release. Raises `StartupError` if it has renamed one that has state."""
     names = {(item.kind, item.name) for item in declared}
+    async with database.read() as connection:
+        rows = await connection.execute(SELECT_NAMES)
+    if names == {(row.kind, row.name) for row in rows if row.is_current}:
+        return  # A restart writes nothing, so it does not wait for a replica that is paused below.
     async with database.transaction() as connection:
         await connection.execute(LOCK)
         rows = await connection.execute(SELECT_NAMES)
         previous = {(row.kind, row.name) for row in rows if row.is_current}
-        if names == previous:
-            return
         # Unfinished flows need their steps, so for a choreography even a rollback is a change.
         known = {(row.kind, row.name) for row in rows if row.is_current or row.kind != "choreography"}
         added = {

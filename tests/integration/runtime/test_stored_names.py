@@ -7,7 +7,7 @@ import pytest
 
 from dockyard import Service, StartupError, Topic, Transaction
 from dockyard.db.database import Database
-from dockyard.service.stored_names import KINDS, StoredName, register_names
+from dockyard.service.stored_names import KINDS, LOCK, StoredName, register_names
 from tests.conftest import DatabaseFactory
 from tests.support.running_service import rows, run_service
 
@@ -65,3 +65,15 @@ async def test_a_service_with_a_renamed_function_or_class_does_not_start(
     await run("pay", "Paid")
     with pytest.raises(StartupError, match="has stored state"):
         await run(function, event)
+
+
+async def test_a_paused_replica_does_not_block_the_start_of_the_current_release(make_database: DatabaseFactory) -> None:
+    database = Database(await make_database("names", seed_sql=["SELECT 1"]), 2, "test")
+    names = [StoredName("command", "book")]
+    try:
+        await register_names(database, names)
+        async with database.transaction() as paused:
+            await paused.execute(LOCK)
+            await register_names(database, names)
+    finally:
+        await database.close()
