@@ -4,7 +4,7 @@ import asyncio
 import math
 import traceback
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
@@ -71,8 +71,7 @@ class Watchdog:
             HandlerAbortedError: If a handler raises something that is not an `Exception`.
         """
         task = self._loop.create_task(work)
-        # After a timeout its error is expected, so asyncio need not report it.
-        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        task.add_done_callback(_ignore_error)
         timer = self._loop.call_later(seconds_max, self._time_out, seconds_max) if seconds_max else None
         try:
             await self._wait(task)
@@ -92,14 +91,15 @@ class Watchdog:
             raise HandlerAbortedError(f"{self._name} raised {type(error).__name__}") from error
 
     async def invoke(self, invocation: Invocation[R]) -> R:
-        """Invoke one handler. Only the `work` that was passed to `run` may use this."""
-        self._name, coroutine = invocation.name, _invoke(invocation, self._connection)
+        """Invoke one handler in a task of its own. Only the `work` that was passed to `run` may use this."""
+        self._name = invocation.name
+        handler = self._loop.create_task(_invoke(invocation, self._connection), context=invocation.variables.copy())
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
         seconds += self._settings.breakpoint_seconds
-        timer = self._loop.call_later(seconds, self._time_out, seconds, coroutine) if seconds < math.inf else None
+        timer = self._loop.call_later(seconds, self._time_out, seconds, handler) if seconds < math.inf else None
         report_progress(seconds)
         try:
-            result: R = await _run_with_variables(coroutine, invocation.variables.copy())
+            result = await handler  # A cancellation of this task is passed on to the handler.
         except PendingError as error:
             if self._connection is None:
                 raise
@@ -122,11 +122,11 @@ class Watchdog:
             if connection is not None and not self._timed_out.done():
                 await connection.keep_alive()
 
-    def _time_out(self, seconds: float, coroutine: object = None) -> None:
-        if self._timed_out.done():
+    def _time_out(self, seconds: float, handler: "asyncio.Task[Any] | None" = None) -> None:
+        if self._timed_out.done() or (handler is not None and handler.done()):
             return
-        if coroutine is not None:
-            stack = "".join(traceback.StackSummary.extract(_walk_frames(coroutine)).format())
+        if handler is not None:
+            stack = "".join(traceback.StackSummary.extract(_walk_frames(handler.get_coro())).format())
             extra = {"handler": self._name, "timeout_seconds": seconds, "waiting_at": stack}
             log.error("handler timed out", extra=extra)
         self._timed_out.set_result(HandlerTimeoutError(f"{self._name} did not finish within {seconds:g} s"))
@@ -169,25 +169,10 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
         raise HandlerTimeoutError(f"a statement of {invocation.name} did not finish in time; {remedy}") from error
 
 
-@types.coroutine
-def _run_with_variables(coroutine: Coroutine[Any, Any, R], variables: Context) -> Generator[Any, Any, R]:
-    """Await a coroutine with other context variables, as a new task would, but without yielding to the event loop.
-
-    A task for each invocation would make a group wait for two turns of the loop per invocation, while it holds its
-    locks.
-    """
-    resume: Callable[[Any], Any] = coroutine.send
-    value = None
-    while True:
-        try:
-            awaited = variables.run(resume, value)
-        except StopIteration as stop:
-            result: R = stop.value
-            return result
-        try:
-            resume, value = coroutine.send, (yield awaited)
-        except BaseException as error:  # noqa: BLE001  # It is raised inside the coroutine.
-            resume, value = coroutine.throw, error
+def _ignore_error(task: "asyncio.Task[Any]") -> None:
+    """Keep asyncio from logging a task's error, which is expected after a timeout."""
+    if not task.cancelled():
+        task.exception()
 
 
 def _walk_frames(coroutine: object) -> Iterator[tuple[types.FrameType, int]]:

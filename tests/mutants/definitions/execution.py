@@ -14,10 +14,10 @@ EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group
 
 MUTANTS = (
     Mutant(
-        "the invocations of a group share their context variables",
+        "the invocations of a group lack their callers' context variables",
         "libs/dockyard/handlers/watchdog.py",
-        "await _run_with_variables(coroutine, invocation.variables.copy())",
-        "await coroutine",
+        ", context=invocation.variables.copy())",
+        ")",
         (f"{ISOLATION}::test_a_group_gives_each_invocation_its_own_context_variables",),
     ),
     Mutant(
