@@ -80,6 +80,8 @@ async def call_outside(client: httpx.AsyncClient, call: ExternalCall, what: str,
 
 def report_failpoint(name: str) -> None:
     """Block this process until the test has decided what happens at a failpoint."""
+    if FAILPOINT_PORT_ENV not in os.environ:
+        return
     with socket.create_connection(("127.0.0.1", int(os.environ[FAILPOINT_PORT_ENV]))) as connection:
         connection.sendall(f"{os.getpid()} {name}\n".encode())
         if connection.recv(1) == LOSE_RESPONSE:

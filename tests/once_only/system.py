@@ -158,10 +158,12 @@ class PlainSystem:
         self._announcements: list[str] = []
         self._reported: set[str] = set()
 
+    async def listen_for_failpoints(self) -> None:
+        server = await self._stack.enter_async_context(await asyncio.start_server(self._serve_failpoint, HOST, 0))
+        self._variables[FAILPOINT_PORT_ENV] = str(server.sockets[0].getsockname()[1])
+
     async def start(self, start_platform: PlatformFactory) -> None:
         stack = self._stack
-        failpoints = await stack.enter_async_context(await asyncio.start_server(self._serve_failpoint, HOST, 0))
-        self._variables[FAILPOINT_PORT_ENV] = str(failpoints.sockets[0].getsockname()[1])
         peers = {"outside": await self.outside.start(stack)}
         services = {name: replace(service, external_peers=peers) for name, service in DESCRIPTION.services.items()}
         options = PlatformOptions(
@@ -304,11 +306,16 @@ def other_desk(replica: str) -> str:
 
 @asynccontextmanager
 async def run_plain_system(
-    start_platform: PlatformFactory, seed: str = "", *, group_commit: bool = False
+    start_platform: PlatformFactory, seed: str = "", *, group_commit: bool = False, has_failpoints: bool = True
 ) -> AsyncIterator[PlainSystem]:
-    """Run the system with the sagas of a seed. After the block, the audit and the checker must find nothing."""
+    """Run the system with the sagas of a seed. After the block, the audit and the checker must find nothing.
+
+    Turn `has_failpoints` off for many clients: a replica stops at each failpoint until the busy test has replied.
+    """
     async with AsyncExitStack() as stack:
         system = PlainSystem(stack, seed, group_commit=group_commit)
+        if has_failpoints:
+            await system.listen_for_failpoints()
         await system.start(start_platform)
         try:
             yield system

@@ -79,7 +79,7 @@ async def run_round(system: PlainSystem, choices: random.Random) -> None:
 @pytest.mark.parametrize("seed", range(SEED, SEED + max(1, round(SECONDS / SECONDS_PER_SEED))))
 async def test_a_random_history_leaves_each_effect_once(start_platform: PlatformFactory, seed: int) -> None:
     choices, clock = random.Random(seed), SystemClock()  # noqa: S311
-    async with run_plain_system(start_platform, str(seed), group_commit=bool(seed % 2)) as system:
+    async with run_plain_system(start_platform, str(seed), group_commit=bool(seed % 2), has_failpoints=False) as system:
         await system.add_links()
         ends_at = clock.monotonic() + min(SECONDS, SECONDS_PER_SEED)
         for number in count(1):

@@ -165,7 +165,10 @@ async def test_a_kill_in_a_group_leaves_each_effect_once(start_platform: Platfor
 
 @pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
 async def test_all_runs_at_once_lose_no_update(start_platform: PlatformFactory, group_commit: bool) -> None:
-    async with run_plain_system(start_platform, group_commit=group_commit) as system, system.working() as group:
+    async with (
+        run_plain_system(start_platform, group_commit=group_commit, has_failpoints=False) as system,
+        system.working() as group,
+    ):
         for replica in ("desk", "desk-2"):
             for order in RUNS.values():
                 group.create_task(

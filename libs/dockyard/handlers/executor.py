@@ -19,12 +19,14 @@ from typing import Generic, NamedTuple, TypeVar
 
 import tenacity
 from opentelemetry import context as otel_context
+from sqlalchemy import text
 from sqlalchemy.exc import StatementError
 
 from dockyard.batching.batcher import MONOTONIC, Batcher, LingerPolicy, expired_in_queue_error, queue_full_error
 from dockyard.clock import fail_on_stray_cancellation
 from dockyard.context.framework_context import SHORT_LOCK_POOL_SIZE, FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
+from dockyard.db.errors import translate_errors
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -61,6 +63,7 @@ CONFLICT_REPEATS_MAX = 20
 CONFLICT_BACKOFF = tenacity.wait_random_exponential(multiplier=0.005, max=0.25)
 # A repeat reads the winner's change. After this many in a row that read the same values, there was no winner.
 IDENTICAL_CONFLICTS_MAX = 8
+LOCK_REPEATS = text("SELECT pg_advisory_xact_lock(hashtext('repeats'), hashtext(:row))")
 
 log = get_logger(__name__)
 
@@ -174,7 +177,7 @@ class Executor(Generic[ItemT, OutcomeT]):
     service share a few connections that may wait for locks. While those are taken, an invocation uses one with a short
     lock timeout. If it then meets a locked row, it is rolled back and queues for that row in memory, and for a
     connection that is kept for such invocations. So the waiters for one row cannot take the pool, and neither can one
-    handler. The losers of a version conflict queue in the same way, so that they do not conflict with each other again.
+    handler. The losers of a version conflict queue in the same way, and repeat one at a time.
 
     Args:
         context: The running service.
@@ -341,6 +344,8 @@ class Executor(Generic[ItemT, OutcomeT]):
             async with open_unit(self._context, wait_for_locks=wait_for_locks, is_background=self._is_job) as unit:
                 if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
                     raise asyncio.CancelledError if ticket.task.cancelling() else expired_in_queue_error()
+                if ticket.conflict is not None and not refusals:
+                    await _wait_for_other_repeats(unit, ticket.conflict)
                 unit.is_exclusive, unit.refusals = not refusals, refusals
                 (outcome,) = await self._body(unit, [ticket.item])
             return outcome
@@ -372,6 +377,19 @@ class Executor(Generic[ItemT, OutcomeT]):
             return [[] for _ in tickets]
         by_ticket = {ticket: [outcome] for ticket, outcome in zip(begun, outcomes, strict=True)}
         return [by_ticket.get(ticket, []) for ticket in tickets]
+
+
+async def _wait_for_other_repeats(unit: UnitOfWork, conflict: VersionConflictError) -> None:
+    """Let only one loser of a row repeat at a time, among all handlers and replicas, in the order of their arrival.
+
+    Otherwise each commit would fail all other repeats. The lock is advisory, and the transaction's first. Locking the
+    row itself this early would change the order of the handler's locks, and could deadlock.
+    """
+    try:
+        with translate_errors(unit.context.database.name):
+            await unit.connection.execute(LOCK_REPEATS, {"row": conflict.row})
+    except LockTimeoutError as error:
+        raise VersionConflictError(conflict.message, row=conflict.row) from error
 
 
 class _RowLockedError(Exception):

@@ -1,5 +1,6 @@
 """Tests that a handler which takes no locks overwrites no change of another transaction."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import Any
@@ -17,7 +18,7 @@ from dockyard.handlers import executor
 from tests.conftest import DatabaseFactory
 from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note, Notebook
 from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
 SEED_SQL = (
     "CREATE TABLE wallets (id int PRIMARY KEY, balance int, reserved int, tags jsonb, rate float, owner bytea)",
@@ -157,6 +158,42 @@ async def test_a_handler_runs_again_if_the_row_that_it_writes_has_changed(
     async with run_service(service, url):
         await change(Note(""), key="key")
     assert len(runs) == 2
+
+
+async def test_losers_do_not_fail_each_other(url: str) -> None:
+    replicas, runs, all_have_read = [Service("notes"), Service("notes")], list[Note](), asyncio.Barrier(4)
+
+    async def use(tx: Transaction, note: Note) -> None:
+        runs.append(note)
+        card = await tx.session.get_one(Card, 1)
+        await (all_have_read.wait() if card.uses == 0 else work_for(0.2))
+        card.uses += 1
+
+    commands = [replica.command(name=name)(use) for replica in replicas for name in ("one", "other")]
+    async with run_service(replicas[0], url, **LONG_TIMEOUTS), run_service(replicas[1], url, **LONG_TIMEOUTS):
+        await together(*(command(Note(""), key=None) for command in commands))
+    assert await rows(url, "SELECT uses FROM cards") == [(4,)]
+    assert len(runs) == 4 + 3
+
+
+async def test_a_loser_that_waits_too_long_for_another_still_gets_a_conflict(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(executor, "CONFLICT_REPEATS_MAX", 1)
+    service = Service("notes")
+
+    @service.command()
+    async def lose(tx: Transaction, note: Note) -> None:
+        (await tx.session.get_one(Card, 1)).uses += 1
+        await rows(url, USE_CARD)
+
+    async with (
+        run_service(service, url, **LONG_TIMEOUTS) as running,
+        running.context.database.engine.begin() as other_loser,
+    ):
+        await other_loser.execute(executor.LOCK_REPEATS, {"row": "Card (1,)"})
+        assert describe(*await together(lose(Note(""), key=None))) == "version-conflict"
+    assert await rows(url, "SELECT uses FROM cards") == [(1,)]
 
 
 @pytest.mark.parametrize("read", ["kept", "dropped", "dropped before a statement", "unlocked again"])

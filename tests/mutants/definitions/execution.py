@@ -14,6 +14,13 @@ EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group
 
 MUTANTS = (
     Mutant(
+        "the losers of a conflict repeat at the same time",
+        "libs/dockyard/handlers/executor.py",
+        "await _wait_for_other_repeats(unit, ticket.conflict)",
+        "pass",
+        ("tests/integration/handlers/test_lost_updates.py::test_losers_do_not_fail_each_other",),
+    ),
+    Mutant(
         "the invocations of a group lack their callers' context variables",
         "libs/dockyard/handlers/watchdog.py",
         ", context=invocation.variables.copy())",
