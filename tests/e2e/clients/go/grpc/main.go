@@ -22,7 +22,7 @@ import (
 	orders "dockyard.example/clients/grpc/shop/order/v1"
 )
 
-//go:generate buf generate $DOCKYARD --path $DOCKYARD/proto/shop/order/v1/order.proto --include-imports --template ../buf.gen.yaml
+//go:generate buf generate $DOCKYARD/proto --path $DOCKYARD/proto/shop/order/v1/order.proto --include-imports --template ../buf.gen.yaml
 
 func main() {
 	// The token identifies the customer.
