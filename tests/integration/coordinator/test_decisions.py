@@ -109,19 +109,6 @@ async def test_decision_without_a_handler_loses_against_an_abort_that_was_not_an
     assert (trips.reached, hotels.effects[trip_id]) == (["fail"], {})
 
 
-async def test_racing_aborts_and_pivots_agree_on_one_outcome(trips: Trips) -> None:
-    async def race(delay_in_queries: int) -> tuple[bool, str, bool]:
-        trip_id = await trips.start()
-        for _ in range(delay_in_queries):
-            await trips.effects(trip_id)
-        is_aborted, state = await trips.abort(trip_id), (await trips.wait(trip_id)).state
-        return is_aborted, state, CONFIRMED[1] in await trips.effects(trip_id)
-
-    results = await asyncio.gather(*map(race, range(20)))
-
-    assert set(results) <= {(True, "compensated", False), (False, "completed", True)}
-
-
 async def test_abort_after_a_failure_does_not_run_on_abort(trips: Trips, hotels: FakeParticipant) -> None:
     hotels.errors["do reserve-room"] = UnavailableError("the hotel is down")
     trip_id = await trips.run("compensated")

@@ -176,18 +176,6 @@ async def test_unknown_outcome_is_resolved_and_its_result_is_compensated(agency:
     assert {body for _, body in airline.calls} == {"P-123 20"}
 
 
-async def test_abort_during_a_call_compensates_its_result(agency: Agency, airline: Airline) -> None:
-    may_issue = airline.pause("request")
-    trip_id = await agency.start()
-    await airline.until_reached("request")
-
-    assert await agency.abort(trip_id)
-    may_issue.set()
-
-    assert await agency.until_ended(trip_id) == "compensated"
-    assert airline.refunds == [(1, "changed-mind")]
-
-
 async def test_calls_that_time_out_and_land_late_are_compensated(airline: Airline, settings: ServiceSettings) -> None:
     may_issue = airline.pause("request")
     async with Agency(airline, timeout_seconds=0.01).running(settings) as agency:

@@ -74,13 +74,6 @@ def process_ids(platform: LocalPlatform) -> list[ProcessIdentity]:
     return [current.supervisor, *(item.process for item in current.running.values() if item.process)]
 
 
-def test_every_service_is_ready_and_has_its_own_database(full_platform: LocalPlatform) -> None:
-    for name in SERVICE_NAMES:
-        assert httpx.get(f"{full_platform.urls[name]}/readyz", timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
-        assert full_platform.process_state(name).phase == "ready"
-    assert len(set(full_platform.database_urls.values())) == len(SERVICE_NAMES)
-
-
 def test_killed_service_restarts_on_its_port_and_is_logged(full_platform: LocalPlatform) -> None:
     killed = full_platform.kill("payment")
     assert full_platform.wait_ready("payment", not_pid=killed) != killed

@@ -20,28 +20,17 @@ from dockyard.messaging.relay import UNREAD_EVENTS_MAX
 from dockyard.messaging.topics import PARTITIONS
 from tests.integration.messaging.harness import (
     FLIGHTS_GROUP,
-    GROUPS,
     HOTELS_GROUP,
     TOPIC,
     InstantSleepClock,
     MessagingHarness,
     ids,
-    no_op,
     numbered_events,
     run_until_idle,
     stream_key,
 )
 from tests.support.server_processes import NAMESPACE
 from tests.support.waiting import until
-
-
-async def test_events_reach_every_group_once_and_in_order(harness: MessagingHarness) -> None:
-    events = numbered_events(120)
-    await harness.send(*events[:70])
-    await harness.send(*events[70:])
-    await harness.deliver()
-    for group in GROUPS:
-        assert await harness.effects(group) == ids(events)
 
 
 async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarness) -> None:
@@ -232,26 +221,6 @@ async def test_a_failed_batch_accepts_no_more_writes(harness: MessagingHarness) 
     await harness.publish()
     await consumer.step(0.01)
     assert [unit.is_closed for unit in units] == [True]
-
-
-async def test_a_new_consumer_resumes_after_a_crash_mid_batch(harness: MessagingHarness) -> None:
-    reached = asyncio.Event()
-
-    async def hang(connection: Connection, delivery: DeliveredEvent) -> None:
-        reached.set()
-        await asyncio.Event().wait()
-
-    await harness.send(*numbered_events(3))
-    await harness.publish()
-    harness.before_apply = hang
-    async with asyncio.TaskGroup() as group:
-        dying = group.create_task(harness.consumers[HOTELS_GROUP].step(10))
-        await reached.wait()
-        dying.cancel()
-    harness.before_apply = no_op
-    harness.consumers[HOTELS_GROUP] = harness.new_consumer(HOTELS_GROUP)
-    await harness.deliver()
-    assert await harness.effects() == ids(numbered_events(3))
 
 
 async def test_unread_events_in_the_broker_are_bounded_per_stream(

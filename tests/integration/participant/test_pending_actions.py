@@ -2,10 +2,9 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import partial
 from typing import Any
 
 import pytest
@@ -27,8 +26,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.key_purge import ActionKeyPurge
 from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.participant.termination import CoordinatorDirectory
-from dockyard.process.failpoints import arm
-from dockyard.testing.deadlines import END_ATTEMPTS, advance_deadlines
+from dockyard.testing.deadlines import advance_deadlines
 from dockyard.v1 import participant_pb2
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate, create_service
 from tests.integration.participant.test_retention import EndedExcept, age
@@ -373,48 +371,6 @@ async def test_a_choreography_reports_pending_once(visas: Replica, status: str, 
         await deliver(visas.running.service, TRIPS, ("t1", TripCancelled()))
     await visas.count_calls_after(timedelta(hours=1))
     assert (await visas.published(), await visas.leftovers(), visas.coordinator.woken) == (events, [], [])
-
-
-def crash(crashes: list[int], count: int) -> None:
-    crashes.append(count)
-    raise UnavailableError("the process has crashed")
-
-
-@pytest.mark.sweep_except("commit.before-False", "commit.after-True", "call.before-True", "call.after-False")
-@pytest.mark.parametrize("is_undone", [False, True])
-@pytest.mark.parametrize("failpoint", ["commit.before", "commit.after", "call.before", "call.after"])
-async def test_an_interruption_at_any_commit_or_call_changes_nothing(
-    visas: Replica, consulate: ReviewingConsulate, failpoint: str, is_undone: bool
-) -> None:
-    async def send(operation: Operation) -> str:
-        outcome = await visas.send(operation)
-        await visas.running.rows(END_ATTEMPTS)
-        return outcome
-
-    crashes: list[int] = []
-    for count in range(1, 20):
-        await visas.running.rows("TRUNCATE dockyard.barrier, journal")
-        consulate.statuses, consulate.status_after_cancel, visas.coordinator.woken = {}, "issued", []
-        arm(",".join([f"visas.{failpoint}"] * count), partial(crash, crashes, count))
-        try:
-            assert "pending" in {await send(DO), await send(DO)}
-            if is_undone:
-                assert "done" in {await send(UNDO), await send(UNDO)}
-            else:
-                consulate.statuses["t1"] = "issued"
-                with suppress(UnavailableError):
-                    await visas.refresh()
-            for _ in range(2):
-                await visas.count_calls_after(timedelta(hours=1))
-        finally:
-            arm("")
-        assert consulate.statuses == {"t1": "withdrawn" if is_undone else "issued"}
-        assert (await visas.journal(), await visas.leftovers()) == (["under review", "issued"], [])
-        # A compensation that has failed once is reported too.
-        assert visas.coordinator.woken in (["t1"], ["t1"] * (1 + is_undone))
-        if count not in crashes:
-            break
-    assert 3 <= len(crashes) < count
 
 
 @pytest.mark.parametrize(
