@@ -195,11 +195,12 @@ def _find_models(value: Any, path: str = "") -> Iterator[tuple[str, pydantic.Bas
 def _add_unset(data: bytes, value: object) -> bytes:
     """Add the names of the unset fields to a JSON object, by the path of their model. Their values stay in it."""
     names = ((path, type(model).model_fields.keys() - model.model_fields_set) for path, model in _find_models(value))
-    if not (unset := {path: sorted(fields) for path, fields in names if fields}) or data == b"{}":
+    unset = {path: sorted(fields) for path, fields in names if fields}
+    if not unset or data == b"{}":
         return data
     if not data.startswith(b"{"):
         raise TypeError(f"{type(value).__name__} would lose which fields are set: put its items in a field of a model")
-    return msgspec.json.encode({UNSET_KEY: unset})[:-1] + b"," + data[1:]
+    return msgspec.json.encode({UNSET_KEY: unset}).removesuffix(b"}") + b"," + data.removeprefix(b"{")
 
 
 def _split_unset(data: bytes) -> tuple[bytes, Mapping[str, list[str]]]:
@@ -281,7 +282,9 @@ def _is_related(sent: Any, received: Any) -> bool:
     if is_model(type(sent)):  # A generic Pydantic model may have received its type arguments.
         return getattr(received, "__pydantic_generic_metadata__", {}).get("origin") is type(sent)
     before, after = _parts(sent), _parts(received)
-    return type(before) is type(after) and (before is not None or sent == received)
+    if before is None and after is None:
+        return bool(sent == received)
+    return before is not None and after is not None
 
 
 def _is_equal(sent: Any, received: Any) -> bool:

@@ -119,7 +119,8 @@ def find_values(payload_type: type, data: Any, default_subject: str) -> list[Per
 def clear_values(payload: Any, values: Sequence[PersonalValue]) -> None:
     """Remove the results of `find_values` from the payload's JSON form, or from the protobuf message itself."""
     for value in values:
-        owner, (*outer, key) = payload, value.path
+        *outer, key = value.path
+        owner = payload
         for part in outer:
             owner = getattr(owner, str(part)) if isinstance(owner, Message) else owner[part]
         if isinstance(owner, Message):
@@ -203,7 +204,7 @@ def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
                 f"the subject of {model.__name__}.{name} must be an unmarked str, int or UUID field of the same class,"
                 f" not {subject!r}"
             )
-        found.append(MarkedField((keys[name],), subject and keys[subject]))
+        found.append(MarkedField((keys[name],), keys[subject] if subject else ""))
     return found
 
 

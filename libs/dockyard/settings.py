@@ -20,6 +20,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, Settings
 
 from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url, is_secure_url
 from dockyard.request.memory_budget import DEFAULT_REQUEST_MEMORY_MIB
+from dockyard.timeouts import Timeouts
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
 # With the default timeouts, a statement waits 4 seconds for a lock.
@@ -408,8 +409,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     )
 
     # Development and tests.
-    # Each timeout adds this where it is used. Most are constants or an application's arguments, and the others also
-    # determine lock timeouts and poll intervals, which must stay short.
+    # `timeouts` applies this to the framework's timeouts. The settings cannot know those that an application declares
+    # for a handler, step, call, job, choreography or HTTP client, so it is also applied where each of them is read.
     breakpoint_seconds: float = Field(
         default=0,
         ge=0,
@@ -473,6 +474,22 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     @classmethod
     def _parse_secret_file(cls, value: object) -> object:
         return json.loads(value) if isinstance(value, str) else value
+
+    @property
+    def timeouts(self) -> Timeouts:
+        """The framework's timeouts, extended by `breakpoint_seconds`.
+
+        The fields keep their configured values, so a copy is not extended twice, and poll intervals stay short.
+        """
+        timeouts = Timeouts(
+            idle_transaction_seconds=self.database_idle_transaction_timeout_seconds,
+            group_commit_seconds=self.group_commit_timeout_seconds,
+            hold_seconds=self.hold_timeout_seconds,
+            prepared_transaction_seconds=self.prepared_tx_resolve_after_seconds,
+            # Extended here and below, because a pause can begin when part of the lease has passed.
+            lease_seconds=self.lease_seconds + self.breakpoint_seconds,
+        )
+        return timeouts.extended_by(self.breakpoint_seconds) if self.breakpoint_seconds else timeouts
 
     @property
     def database_lock_timeout_seconds(self) -> float:

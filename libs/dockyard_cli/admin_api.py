@@ -59,6 +59,7 @@ class AdminApi:
 def find_admin_apis(home: Path) -> Mapping[str, AdminApi]:
     """Return a running platform's admin APIs by service name. A target file must have at least one."""
     platform = find_platform(home)
+    # If a target file has no admin URL at all, the lookup raises the error that says how to add one.
     urls = platform.admin_urls or {name: platform.admin_urls[name] for name in platform.addresses}
     headers = platform.auth_headers("", OPERATOR)
     return {name: AdminApi(url, headers) for name, url in urls.items()}

@@ -42,7 +42,8 @@ from dockyard_cli.remote_deployment import RemoteDeployment, ServiceAddress
 from dockyard_cli.system import ServiceSpec, System
 
 # Subdirectories for the infrastructure and for the CLI ("tools").
-NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
+POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
+NON_SERVICE_OWNERS = (POSTGRES, REDIS, TOOLS, PROMETHEUS)
 TARGET_FILE = "target.json"
 PEER_SECRETS_FILE = "peer_secrets"
 REDIS_CONFIG_FILE = "redis.conf"
@@ -155,7 +156,7 @@ class SecretsDirectory:
         path, target = self._directory / TOOLS / TARGET_FILE, RemoteDeployment({})
         with translate_write_errors(path, DIRECTORY_HINT):
             if path.exists():
-                self._read(TOOLS, TARGET_FILE)
+                self._read(TOOLS, TARGET_FILE)  # Raises if the file is empty or unreadable.
                 target = RemoteDeployment.from_file(path)
         missing = {name: login for name, login in logins.items() if name not in target.services}
         if not missing:
@@ -285,7 +286,7 @@ class SecretsDirectory:
                 f"{existing[0]} exists, but {missing[0]}, which belongs to it, is missing: restore it, or delete both"
             )
         for path in existing:
-            self._read(path.parent.name, path.name)
+            self._read(path.parent.name, path.name)  # Raises if the file is empty or unreadable.
         return [_write_atomically(path, files[path]) for path in missing]
 
     def issue_certificates(self) -> list[Path]:
@@ -364,7 +365,7 @@ class SecretsDirectory:
 
         A login that uses the role of the service or of the owner is left out.
         """
-        self._read(TOOLS, TARGET_FILE)
+        self._read(TOOLS, TARGET_FILE)  # Raises if the file is empty or unreadable.
         urls = RemoteDeployment.from_file(self._directory / TOOLS / TARGET_FILE).database_urls
         readers = [(name, self._parse_login(TOOLS, TARGET_FILE, url)) for name, url in urls.items() if name in services]
         return [

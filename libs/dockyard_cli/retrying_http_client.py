@@ -122,11 +122,12 @@ async def open_client(
     Every request has the `headers`, such as those from `PlatformEndpoints.auth_headers`.
     """
     clock = SystemClock()
+    https_urls = [url for url in urls.values() if url.startswith("https:")]
     async with httpx.AsyncClient(
         headers=headers,
         timeout=REQUEST_TIMEOUT_SECONDS,
         trust_env=False,
         cookies=no_cookies(),
-        verify=tls_verify(max(urls.values(), key=lambda url: url.startswith("https:"))),
+        verify=tls_verify(https_urls[0] if https_urls else next(iter(urls.values()))),
     ) as http:
         yield RetryingHttpClient(http, urls, clock, clock.monotonic() + timeout_seconds)

@@ -187,8 +187,8 @@ class ServiceSpec:
             self,
             http_port=self.http_port if self.is_embedded else self.http_port + offset,
             admin_http_port=self.admin_http_port + offset,
-            grpc_port=self.grpc_port and self.grpc_port + offset,
-            internal_grpc_port=self.internal_grpc_port and self.internal_grpc_port + offset,
+            grpc_port=self.grpc_port + offset if self.grpc_port else 0,
+            internal_grpc_port=self.internal_grpc_port + offset if self.internal_grpc_port else 0,
         )
 
 

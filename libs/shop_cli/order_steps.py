@@ -55,7 +55,10 @@ class StepPrinter:
         for entry in entries:
             key = entry["service"], entry["description"], entry["attempt"]
             seen[key] += 1
-            if is_last if entry["kind"] in PLACEHOLDER_KINDS else seen[key] > self._printed[key]:
+            if entry["kind"] in PLACEHOLDER_KINDS:
+                if is_last:
+                    self._print(entry)
+            elif seen[key] > self._printed[key]:
                 self._print(entry)
         self._printed |= seen
 
@@ -65,7 +68,7 @@ class StepPrinter:
         time = "" if is_placeholder else f"{max(elapsed_ms, 0):,.0f} ms"
         columns = f"{time:>{TIME_WIDTH}}  {entry['service']:{SERVICE_WIDTH}}  "
         text = f"attempt {entry['attempt']}: {entry['description']}" if entry["attempt"] else entry["description"]
-        # The line before a reaction has the same facts, and its own detail arrives only with the event.
+        # Omit a reaction's detail: it repeats the previous line, and may not have arrived yet.
         detail = f" ({entry['detail']})" if entry["detail"] and not text.startswith("reacted to ") else ""
         print_text(columns + text + detail, "yellow" if entry["attempt"] or is_placeholder else "", len(columns))
 

@@ -16,7 +16,7 @@ ITEMS_MAX = 50
 EDITS_MAX = 150
 QUANTITY_MAX = 10_000
 EARLIER_CONFIRMATIONS_MAX = 7
-# The device in whose name an expiry changes the version.
+# The entry of the version vector that an expiry increments.
 EXPIRY_DEVICE = "expiry"
 
 VersionVector = Mapping[str, int]
@@ -127,11 +127,11 @@ class Cart(Struct, frozen=True):
         return replace(cart, edits=tuple(edit for edit in cart.edits if edit == last or edit.is_in(last.seen)))
 
     def summarise(self) -> "Cart":
-        """Return what outlives the items of an abandoned cart. With the version, its devices can continue to edit."""
+        """Return the fields that an expired cart keeps. With the version, its devices can continue to edit."""
         return Cart(self.version, order_id=self.order_id)
 
     def expire(self) -> "Cart":
-        """Return the cart without its items. Its version changes, so no device can order the rest unawares."""
+        """Return the cart without its items. Its version changes, so a device must read it before a checkout."""
         counter = self.version.get(EXPIRY_DEVICE, 0) + 1
         return replace(self.summarise(), version=_maximum([*self.version.items(), (EXPIRY_DEVICE, counter)]))
 
@@ -159,7 +159,8 @@ class Cart(Struct, frozen=True):
         return *self.earlier_confirmations, self.confirmation
 
     def _with_confirmations(self, confirmations: Iterable[Confirmation]) -> "Cart":
-        *earlier, latest = sorted({*confirmations} - {Confirmation()}) or [Confirmation()]
+        earlier = sorted(set(confirmations) - {Confirmation()})
+        latest = earlier.pop() if earlier else Confirmation()
         return replace(self, confirmation=latest, earlier_confirmations=tuple(earlier[-EARLIER_CONFIRMATIONS_MAX:]))
 
     def _check_orderable(self, seen: VersionVector) -> None:
@@ -211,7 +212,7 @@ def _includes(version: VersionVector, other: VersionVector) -> bool:
 
 
 def _maximum(dots: Iterable[Dot]) -> VersionVector:
-    return dict(sorted(dots))
+    return dict(sorted(dots))  # Each device's highest counter comes last, and replaces the others.
 
 
 def _sort_key(edit: Edit) -> tuple[Dot, str, int]:

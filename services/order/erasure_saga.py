@@ -55,8 +55,8 @@ def _build_request(run: SagaRun[ErasureInput]) -> ErasureRequest:
     return ErasureRequest(run.input.customer_id, run[ENDED_ORDERS].order_ids)
 
 
-# The address travels in this order. The earlier services also receive the events of the later ones, and may have made
-# a dead letter of one after their own turn.
+# The address travels in this order. An erased service may still get it in a later service's event, and store that as a
+# dead letter, so it is erased again. The last two need no repeat, because the last service's events have no address.
 _SERVICES = ("order", *PARTICIPANTS)
 ERASED = [ERASURE.step(erase_action(name), _build_request, name=f"erase-in-{name}") for name in _SERVICES]
 for _name in _SERVICES[:-2]:

@@ -5,22 +5,10 @@ from collections.abc import Sequence
 
 from sqlalchemy import select
 
-from dockyard import (
-    ExecutionMode,
-    InvalidRequestError,
-    PendingError,
-    RejectedError,
-    Transaction,
-)
+from dockyard import ExecutionMode, InvalidRequestError, PendingError, RejectedError, Transaction
 from dockyard.grpc import to_message
 from payment import domain
-from payment.checkout_step import (
-    capture,
-    charge,
-    refund,
-    void,
-    void_in_doubt,
-)
+from payment.checkout_step import capture, charge, refund, void, void_in_doubt
 from payment.domain import PaymentStatus, derive_payment_id
 from payment.models import Payment, Posting
 from shop.expired_keys import refuse_expired_key

@@ -9,12 +9,7 @@ from datetime import timedelta
 
 from opentelemetry.trace import Span
 
-from dockyard import (
-    ActionLabels,
-    ExternalCall,
-    PendingError,
-    RejectedError,
-)
+from dockyard import ActionLabels, ExternalCall, PendingError, RejectedError
 from dockyard.participant import ManualActionRequiredError
 from dockyard.telemetry import child_span
 from payment.domain import derive_payment_id

@@ -5,9 +5,7 @@ from dataclasses import dataclass
 from sqlalchemy import delete
 from sqlalchemy.dialects.postgresql import insert
 
-from dockyard import (
-    Transaction,
-)
+from dockyard import Transaction
 from dockyard.erasure import ErasureRequest
 from payment.checkout_step import charge
 from payment.models import Account

@@ -43,7 +43,8 @@ async def request_confirmation(request: ChargeRequest) -> ConfirmationRequestOut
         )
         await tx.session.execute(new.on_conflict_do_nothing())
         charge = to_charge((await tx.session.scalars(select(ChargeRow).filter_by(key=request.key))).one())
-        if is_new := charge.charge_id == charge_id:
+        is_new = charge.charge_id == charge_id
+        if is_new:
             options = ":".join(sorted(parse_options(request.card_token)))
             token = secrets.token_urlsafe(TOKEN_BYTES)
             tx.session.add(ConfirmationRow(token=token, charge_id=charge_id, options=options))

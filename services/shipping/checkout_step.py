@@ -95,7 +95,8 @@ async def _lock_zones(tx: Transaction, zones: set[str]) -> dict[str, dict[str, i
 
 async def _choose_day(tx: Transaction, zone: str, parcels: int) -> CapacityDay:
     """Read a zone's days in order, up to the first with room. A day is stored with its first booking."""
-    capacities, days = (await _lock_zones(tx, {zone}))[zone], list[CapacityDay]()
+    capacities = (await _lock_zones(tx, {zone}))[zone]
+    days: list[CapacityDay] = []
     for ship_date, carrier_id in product(_bookable_dates(tx), capacities):
         key = {"carrier_id": carrier_id, "zone": zone, "ship_date": ship_date}
         day = await tx.session.get(CapacityDay, key) or CapacityDay(**key, booked=0, capacity=capacities[carrier_id])

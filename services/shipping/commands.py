@@ -7,6 +7,7 @@ from sqlalchemy import func, update
 from sqlalchemy.dialects.postgresql import insert
 
 from dockyard import NotFoundError, Transaction
+from dockyard.db import Connection
 from dockyard.erasure import ErasureRequest
 from dockyard.grpc import to_message
 from shipping import domain
@@ -23,9 +24,12 @@ service.publishes(SHIPMENTS)
 @service.subscribe_batch(ORDERS, OrderConfirmed)
 async def release_shipments(batch: Sequence[tuple[Transaction, OrderConfirmed]]) -> None:
     """Allow the shipments of confirmed orders to be dispatched."""
-    tx, _ = batch[0]  # The events of a batch share one session.
-    order_ids = [event.order_id for _, event in batch]
-    await tx.session.execute(
+    for tx, event in batch:
+        tx.defer(_mark_released, event.order_id)
+
+
+async def _mark_released(connection: Connection, order_ids: Sequence[str]) -> None:
+    await connection.session.execute(
         update(Shipment)
         .where(Shipment.transaction_id.in_(order_ids), Shipment.status.in_(domain.AWAITING_CONFIRMATION))
         .values(status=ShipmentStatus.RELEASED)

@@ -179,7 +179,8 @@ class _CommandRecord:
 
     @property
     def at(self) -> datetime:
-        return (self.result and self.result.finished_at) or self.claimed_at
+        finished_at = self.result.finished_at if self.result else None
+        return finished_at or self.claimed_at
 
     @property
     def has_succeeded(self) -> bool:

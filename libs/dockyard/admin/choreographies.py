@@ -90,7 +90,8 @@ class ChoreographySource:
         """Return a distributed transaction as the service's own source describes it, or else as it is tracked."""
         if self._own and (summary := await self._own.get(transaction_id)):
             return summary
-        return next(map(summarise, await self._fetch(SELECT_ONE, {"id": transaction_id})), None)
+        rows = await self._fetch(SELECT_ONE, {"id": transaction_id})
+        return summarise(rows[0]) if rows else None
 
     async def get_timeline(self, transaction_id: str, *, has_saga: bool) -> Timeline | None:
         """Return the service's part of a distributed transaction's timeline."""

@@ -155,7 +155,8 @@ def credit_reactions(choreography: Choreography, timeline: Timeline, trails: Tra
             if trigger := _find_trigger(choreography, step, event, times):
                 name = f"{empty[trigger]}'s event" if trigger in empty else trigger.__name__
                 text = f"reacted to {name}, {text}"
-            detail = own.detail if (own := received.get(replaced[event])) else ""
+            receipt = received.get(replaced[event])
+            detail = receipt.detail if receipt else ""
             entries.append(TimelineEntry(times[event], step.action.participant, text, detail=detail, kind=MESSAGE))
     return replace(timeline, entries=tuple(entries))
 

@@ -189,7 +189,7 @@ def _expect(activity: RemoteActivity, *, completes: bool) -> ExpectedEffect:
 
 
 def add_logged_calls(target: SagaTarget, trail: AuditTrail) -> AuditTrail:
-    """Add to the coordinator's audit trail the effects of the external steps of which only the saga's log knows."""
+    """Extend the coordinator's audit trail with the external steps that are recorded only in the saga's log."""
     recorded, effects = {event.step for event in trail.events}, list(trail.active_effects)
     for step in target.saga.plan.steps:
         if step.is_external and isinstance(step.do, RemoteActivity) and step.do.key not in recorded:

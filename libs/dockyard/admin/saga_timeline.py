@@ -161,7 +161,7 @@ def summarise(stored: StoredSaga, saga: CompiledSaga | None) -> DistributedTrans
     plan, awaited = target.saga.plan, {wait.step for wait in list_waits(stored, state)}
     return replace(
         summary,
-        reason=(state.parked + blocks if state.parked else "") or summary.reason,
+        reason=state.parked + blocks if state.parked else summary.reason,
         mode=plan.mode,
         skippable=target.skippable,
         step=current_step(plan, state),
@@ -227,16 +227,15 @@ def _describe_wait(saga: SagaPlan, state: SagaState, waits: Sequence[PendingStep
     if state.is_waiting:
         named = [_describe_pending(saga.step(wait.step), wait.until) for wait in waits[:WAITS_NAMED_MAX]]
         others = f" and {len(waits) - len(named)} more" if len(waits) > len(named) else ""
-        return " and ".join(named) + others or "its next step: the wait is over"
+        return " and ".join(named) + others if named else "its next step: the wait is over"
     instructions = next_instructions(saga, state)
-    last_errors = (
-        step_state.message
-        for instruction in instructions
-        if isinstance(instruction, DoStepInstruction | UndoStepInstruction)
-        and ((step_state := state.step_state(instruction.step)).unreachable or instruction.attempt > 1)
-    )
-    cause = next((f": {message}" for message in last_errors if message), "")
-    return " and ".join(_describe_instruction(instruction) for instruction in instructions) + cause
+    description = " and ".join(_describe_instruction(instruction) for instruction in instructions)
+    for instruction in instructions:
+        if isinstance(instruction, DoStepInstruction | UndoStepInstruction):
+            progress = state.step_state(instruction.step)
+            if progress.message and (progress.unreachable or instruction.attempt > 1):
+                return f"{description}: {progress.message}"
+    return description
 
 
 def _describe_pending(step: Step, until: datetime) -> str:
@@ -348,15 +347,17 @@ def _list_attempts(target: SagaTarget, step: Step) -> list[AttemptEntry]:
     # The participant has responded to an attempt that is pending, so only later ones count.
     responses = [number for number, entry in enumerate(attempts, 1) if isinstance(entry, StepPending)]
     attempts = attempts[max(responses, default=0) :]
-    is_undo = any(isinstance(entry, UndoFailed) for entry in attempts)
-    return [entry for entry in attempts if isinstance(entry, UndoDone | UndoFailed) == is_undo]
+    if any(isinstance(entry, UndoFailed) for entry in attempts):
+        return [entry for entry in attempts if isinstance(entry, UndoDone | UndoFailed)]
+    return [entry for entry in attempts if not isinstance(entry, UndoDone)]
 
 
 def _describe_problem(subject: str, attempts: Sequence[AttemptEntry], progress: SagaStepState) -> str:
     last = attempts[-1] if attempts else None
     if not isinstance(last, StepFailed | UndoFailed):
         return ""
-    if progress.undone if isinstance(last, UndoFailed) else progress.done:  # An operator has skipped it.
+    is_skipped_by_operator = progress.undone if isinstance(last, UndoFailed) else progress.done
+    if is_skipped_by_operator:
         return ""
     has_responded = last.message.partition(":")[0] not in NO_RESPONSE_CODES
     problem = PROBLEMS[last.kind] if has_responded else "is not responding"

@@ -79,16 +79,15 @@ def merge_entries(
         steps = _steps_by_name(plan)
         for record, event in zip(stored.records, saga_events(stored, plan), strict=True):
             step = steps.get(event.step)
-            activity = step and _activity_of(record.entry, step)
+            activity = _activity_of(record.entry, step) if step else None
             if isinstance(activity, RemoteActivity):
                 if _is_in_trail(record.entry, outcomes.get(_command_of(activity))):
                     continue
                 if isinstance(record.entry, UndoDone):
                     logged_undos.add(_command_of(activity))
             if not (step and _is_bookkeeping(record.entry, step)):
-                entries.append(
-                    replace(event, service=service_of(step, coordinator) if activity and step else coordinator)
-                )
+                service = service_of(step, coordinator) if activity and step else coordinator
+                entries.append(replace(event, service=service))
     for service, trail in trails.items():
         entries += _trail_entries(service, trail, logged_undos, now)
     return entries
@@ -189,7 +188,7 @@ def count_outside_failures(steps: Sequence[StepProgress], trails: Trails) -> tup
 
 
 def _known_effects(records: Sequence[LogRecord]) -> dict[str, bool]:
-    """Return whether each step has taken effect, for the steps of which a log proves either."""
+    """Return whether each step has taken effect. Steps whose outcome the log does not prove are omitted."""
     return {
         entry.step: isinstance(entry, StepDone)
         for entry in (record.entry for record in records)

@@ -180,7 +180,7 @@ class DistributedTransactionAdmin:
         self._runtime = runtime
         self._context = runtime.context
         self._source = source
-        # Those of the sagas, and those of the choreographies.
+        # The participants of both sagas and choreographies.
         self._participants = [*dict.fromkeys([*runtime.participants, *participants])]
 
     async def list_transactions(
@@ -394,7 +394,7 @@ class DistributedTransactionAdmin:
             return _Applied(outcome, rules.expect_after_skip(target, entry.step), entry.step)
         is_abort = request.action_type is OperatorActionType.COMPENSATE
         if is_abort and not await self._runtime.abort(tx, saga_id, rules.OPERATOR_ABORT):
-            raise rules.concurrent_update_error()  # A queued saga has just got its turn.
+            raise rules.concurrent_update_error()  # The saga was queued, and has just started.
         if request.action_type is OperatorActionType.CLOSE:
             await _close(tx, request, target, decision, skipped)
             tx.after_commit(partial(self._runtime.announce_close, saga_id))

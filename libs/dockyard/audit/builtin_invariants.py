@@ -128,7 +128,7 @@ async def sagas_finish(db: Databases) -> AsyncIterator[Finding]:
         for saga in await session.execute(SELECT_UNFINISHED_SAGAS):
             if saga.status == "parked":
                 yield AuditWarning("parked", (saga.saga_id,), f"{service}: {saga.parked_reason}")
-                yield InFlight(f"sagas in {service}", int(saga.should_resume))
+                yield InFlight(f"sagas in {service}", 1 if saga.should_resume else 0)
             elif saga.idle_seconds > SAGA_IDLE_SECONDS_MAX:
                 yield Violation(saga.saga_id, f"{saga.status} in {service}, idle for {saga.idle_seconds:.0f} s")
             else:
@@ -144,7 +144,8 @@ async def steps_belong_to_one_saga(db: Databases) -> AsyncIterator[Finding]:
         calls = [row for row in logged if row.participant == service]
         ids = {"ids": [row.transaction_id for row in calls]}
         purged = set(await session.scalars(SELECT_PURGED, ids))
-        recorded = {row[:2]: row[2:] for row in await session.execute(SELECT_RECORDED_CALLS, ids)}
+        records = await session.execute(SELECT_RECORDED_CALLS, ids)
+        recorded = {(row.transaction_id, row.action): (row.done, row.undone) for row in records}
         for row in calls:
             done, undone = recorded.get((row.transaction_id, row.action), (0, 0))
             if row.transaction_id not in purged and (done < row.done or undone < row.undone):

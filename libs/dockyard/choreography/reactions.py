@@ -1,6 +1,13 @@
 """A choreographed saga's reactions: an event triggers an action, and the action's outcome becomes the next event.
 
-See docs/patterns/choreography.md.
+`Reaction.handle` consumes a batch of events (the triggers) in one database transaction:
+
+1. Each trigger becomes a command: run the step's action, or compensate it.
+2. The participant executes the commands, each at most once.
+3. Each outcome is published as the step's `completed`, `rejected` or `compensated` event.
+
+An external action has no outcome yet after step 2. Its trigger is stored, and `_DeferredOutcomes` does step 3 when the
+outside system has responded. See docs/patterns/choreography.md.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -43,12 +50,22 @@ from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
 from dockyard.transaction import Transaction
 
+# Selects the ids whose step another caller has run (`is_reused`), and those whose record is missing and may have
+# been purged. Only ended flows are purged, so their events are safe to ignore.
+SELECT_UNUSABLE_IDS = text(
+    f"""
+    SELECT id, transaction_id IS NOT NULL AS is_reused FROM unnest(:ids) AS id
+      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, :step, 'do', 'do')
+     WHERE coalesce(NOT is_choreographed OR coordinator <> :starter, {may_be_purged_sql("id")})
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*text_arrays("ids"))
+
 log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class Reaction:
-    """The subscriber that runs and compensates one step of a choreography. See `Service.join` for its functions."""
+    """The subscriber that runs and compensates one step of a choreography. `Service.join` documents the callbacks."""
 
     choreography: Choreography
     step: ChoreographyStep
@@ -57,72 +74,11 @@ class Reaction:
     pending: Callable[[Transaction, Any, PendingError], object] | None
     expires_after: Callable[[Any], float | None] | None
 
-    def publish_outcome(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
-        """Publish the event for a result or a rejection. Raise any other error, so that the trigger is retried."""
-        if isinstance(outcome, IdempotencyKeyReusedError):
-            raise FlowIdReusedError(tx.id, self.step)
-        if self._is_compensation(trigger):
-            self._publish_compensation(tx, trigger, outcome)
-        elif isinstance(outcome, TransactionExpiredError):
-            # It may repeat an action that succeeded, and a rejection would compensate the earlier steps.
-            log.warning("choreography: ignored an event of a purged flow", extra={"transaction_id": tx.id})
-        elif isinstance(outcome, RejectedError):
-            publish_failure(tx, self.choreography, self.step.rejected, outcome.code, outcome.message)
-        elif isinstance(outcome, PendingError):
-            if self.pending and self.step.pending:
-                publish(tx, self.choreography, self.step.pending, self.pending(tx, trigger, outcome))
-        elif isinstance(outcome, Exception):
-            raise outcome
-        else:
-            publish(tx, self.choreography, self.step.completed, self._build_completed(tx, trigger, outcome))
-
-    def _publish_compensation(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
-        if isinstance(outcome, RejectedError):
-            action = self.step.action.name
-            raise CompensationRejectedError(f"{tx.id}: compensating {action} was rejected: {outcome.message}")
-        if isinstance(outcome, Exception):
-            raise outcome
-        publish_failure(tx, self.choreography, self.step.compensated, trigger.code, trigger.message)
-
-    async def handle(self, batch: Sequence[ReceivedEvent]) -> None:
-        """React to events. None may repeat or compensate the step of another distributed transaction."""
-        unit = batch[0].tx.unit
-        if purged := await self._check_ids(unit, batch):
-            log.warning("choreography: ignored the events of purged flows", extra={"keys": sorted(purged)})
-        current = [received for received in batch if received.tx.id not in purged]
-        await self._execute(unit, current)
-        # A compensation waits for a concurrent or prepared step, which the first query could not see.
-        undoing = [received for received in current if self._is_compensation(received.event)]
-        if undoing and await self._check_ids(unit, undoing):
-            raise UnavailableError("the records of this flow are being purged; retry")
-
-    async def _execute(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> None:
-        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
-        triggers: dict[ActionCommand, ReceivedEvent] = {}
-        for received in batch:
-            if self._is_compensation(received.event):
-                received.delivery.span.set_attribute(names.COMPENSATION, True)
-            elif self._has_expired(received):
-                continue
-            try:
-                triggers[self._build_command(received)] = received
-            except (InvalidRequestError, RejectedError) as error:
-                self._report(received, await self._store_rejection(received, error))
-        outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
-        deferred = {}
-        for (command, received), outcome in zip(triggers.items(), outcomes, strict=True):
-            if isinstance(outcome, Pending):
-                cause = self._name_trigger(type(received.event))
-                deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
-            elif isinstance(outcome, InvalidRequestError):
-                self._report(received, await self._store_rejection(received, outcome, command))
-            else:
-                self._report(received, outcome)
-        await store_deferred(unit.connection, deferred)
-
     def __post_init__(self) -> None:
-        step, trigger = self.step, self.choreography.action_trigger(self.step)
-        name, request, result = step.action.name, step.action.request_codec.type, step.action.result_codec.type
+        """Raise `ValueError` if the step needs a callback that was not passed."""
+        step, name = self.step, self.step.action.name
+        trigger = self.choreography.action_trigger(step)
+        request, result = step.action.request_codec.type, step.action.result_codec.type
         if self.request is None and trigger is not request:
             raise ValueError(
                 f"{name} reacts to {trigger.__name__}, but its request is {request.__name__}: make the previous"
@@ -141,54 +97,55 @@ class Reaction:
 
     def start(self, context: FrameworkContext, actions: Mapping[str, RegisteredAction[Any, Any]]) -> None:
         """Listen for the outcomes of an external action. Raises `StartupError` if a handler is missing."""
-        name, needs = self.step.action.name, f"the choreography {self.choreography.name} needs"
+        name = self.step.action.name
+        needs = f"the choreography {self.choreography.name} needs"
         if name not in actions:
             raise StartupError(f"{needs} {self.step.action}; implement it with `service.action`")
         if decorator := actions[name].missing_compensation:
             raise StartupError(f"{needs} a compensation for {name}, because a flow may time out: add {decorator}")
-        context.get(_DeferredOutcomes).triggers |= {self._name_trigger(event): (self, event) for event in self.triggers}
+        for event_type in self.triggers:
+            context.get(_DeferredOutcomes).triggers[self._name_trigger(event_type)] = self, event_type
 
-    def _is_compensation(self, trigger: object) -> bool:
-        return type(trigger) is not self.choreography.action_trigger(self.step)
+    async def handle(self, batch: Sequence[ReceivedEvent]) -> None:
+        """Run or compensate the step for each event, unless the records of its flow may have been purged."""
+        unit = batch[0].tx.unit
+        if purged := await self._find_purged_ids(unit, batch):
+            log.warning("choreography: ignored the events of purged flows", extra={"keys": sorted(purged)})
+        current = [received for received in batch if received.tx.id not in purged]
+        await self._execute(unit, current)
+        # Check again: a compensation may have waited for an uncommitted action, which the first check could not see.
+        undoing = [received for received in current if self._is_compensation(received.event)]
+        if undoing and await self._find_purged_ids(unit, undoing):
+            raise UnavailableError("the records of this flow are being purged; retry")
 
-    def _name_trigger(self, event_type: type) -> str:
-        topic = self.choreography.topic
-        return f"{topic.name}:{topic.codec(event_type).name}"
+    async def _execute(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> None:
+        """Execute the commands that a batch triggers, and publish or defer their outcomes."""
+        triggers = await self._build_commands(batch)
+        outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
+        deferred = {}
+        for (command, received), outcome in zip(triggers.items(), outcomes, strict=True):
+            if isinstance(outcome, Pending):  # An external action, which is called after the commit.
+                cause = self._name_trigger(type(received.event))
+                deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
+            elif isinstance(outcome, InvalidRequestError):
+                self._publish_and_trace(received, await self._store_rejection(received, outcome, command))
+            else:
+                self._publish_and_trace(received, outcome)
+        await store_deferred(unit.connection, deferred)
 
-    def _has_expired(self, received: ReceivedEvent) -> bool:
-        seconds = self.expires_after(received.event) if self.expires_after else None
-        return seconds is not None and received.delivery.age_seconds >= seconds
-
-    async def _check_ids(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> set[str]:
-        """Return the ids whose records may have been purged. Raises `FlowIdReusedError` if another caller used one."""
-        ids = [received.tx.id for received in batch]
-        values = {"ids": ids, "step": self.step.action.name, "starter": self.choreography.starter}
-        rows = await unit.connection.execute(SELECT_UNUSABLE_IDS, values)
-        if reused := [row.id for row in rows if row.is_reused]:
-            raise FlowIdReusedError(reused[0], self.step)
-        return {row.id for row in rows}
-
-    async def _store_rejection(
-        self, received: ReceivedEvent, error: DockyardError, command: ActionCommand | None = None
-    ) -> Any:
-        """Store an error as the rejection of the action, and return the outcome that the barrier then holds.
-
-        Other services compensate when they see the rejection, so no duplicate of the event may have run the action, or
-        run it later. If one has, the outcome is `IdempotencyKeyReusedError`, and the event becomes a dead letter.
-        """
-        if self._is_compensation(received.event):
-            return RejectedError(error.message, code=error.code)
-        unit, action = received.tx.unit, self.step.action
-        key = BarrierKey(received.tx.id, action.name, Operation.DO)
-        fingerprint = command.claim_request.fingerprint if command else Fingerprint()
-        claim = BarrierClaimRequest(
-            key, fingerprint, action=action.name, coordinator=self.choreography.starter, is_choreographed=True
-        )
-        barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
-        (verdict,) = await barrier.claim([claim])
-        outcome = known_result(verdict) or to_stored(error)
-        await record_outcomes(barrier, [(key, verdict, outcome)])
-        return from_outcome(outcome, action.result_codec)
+    async def _build_commands(self, batch: Sequence[ReceivedEvent]) -> dict[ActionCommand, ReceivedEvent]:
+        """Return the commands, each with its trigger. Skip expired events, and reject those with invalid requests."""
+        triggers: dict[ActionCommand, ReceivedEvent] = {}
+        for received in batch:
+            if self._is_compensation(received.event):
+                received.delivery.span.set_attribute(names.COMPENSATION, True)
+            elif self._has_expired(received):
+                continue
+            try:
+                triggers[self._build_command(received)] = received
+            except (InvalidRequestError, RejectedError) as error:
+                self._publish_and_trace(received, await self._store_rejection(received, error))
+        return triggers
 
     def _build_command(self, received: ReceivedEvent) -> ActionCommand:
         is_compensation = self._is_compensation(received.event)
@@ -214,20 +171,90 @@ class Reaction:
             validate_message(request)
         return request
 
-    def _build_completed(self, tx: Transaction, trigger: object, result: object) -> object:
-        if self.completed:
-            return self.completed(tx, trigger, result)
-        return self.step.completed() if result is None else result
-
-    def _report(self, received: ReceivedEvent, outcome: Any) -> None:
+    def _publish_and_trace(self, received: ReceivedEvent, outcome: Any) -> None:
         """Publish a command's outcome, and record a rejection on the consumer's span once it has committed."""
         self.publish_outcome(received.tx, received.event, outcome)
         if isinstance(outcome, RejectedError):
             received.tx.after_commit(partial(record_error, received.delivery.span, outcome))
 
+    def publish_outcome(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
+        """Publish the event for a result or a rejection. Raise any other error, so that the trigger is retried."""
+        if isinstance(outcome, IdempotencyKeyReusedError):
+            raise FlowIdReusedError(tx.id, self.step)
+        if self._is_compensation(trigger):
+            self._publish_compensation(tx, trigger, outcome)
+        elif isinstance(outcome, TransactionExpiredError):
+            # The action may have succeeded before the purge. A rejection would wrongly compensate the earlier steps.
+            log.warning("choreography: ignored an event of a purged flow", extra={"transaction_id": tx.id})
+        elif isinstance(outcome, RejectedError):
+            publish_failure(tx, self.choreography, self.step.rejected, outcome.code, outcome.message)
+        elif isinstance(outcome, PendingError):  # The outside system has responded that it decides later.
+            if self.pending and self.step.pending:
+                publish(tx, self.choreography, self.step.pending, self.pending(tx, trigger, outcome))
+        elif isinstance(outcome, Exception):
+            raise outcome
+        else:
+            publish(tx, self.choreography, self.step.completed, self._build_completed(tx, trigger, outcome))
+
+    def _publish_compensation(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
+        if isinstance(outcome, RejectedError):
+            action = self.step.action.name
+            raise CompensationRejectedError(f"{tx.id}: compensating {action} was rejected: {outcome.message}")
+        if isinstance(outcome, Exception):
+            raise outcome
+        publish_failure(tx, self.choreography, self.step.compensated, trigger.code, trigger.message)
+
+    def _build_completed(self, tx: Transaction, trigger: object, result: object) -> object:
+        if self.completed:
+            return self.completed(tx, trigger, result)
+        return self.step.completed() if result is None else result
+
+    def _is_compensation(self, trigger: object) -> bool:
+        return type(trigger) is not self.choreography.action_trigger(self.step)
+
+    def _name_trigger(self, event_type: type) -> str:
+        topic = self.choreography.topic
+        return f"{topic.name}:{topic.codec(event_type).name}"
+
+    def _has_expired(self, received: ReceivedEvent) -> bool:
+        seconds = self.expires_after(received.event) if self.expires_after else None
+        return seconds is not None and received.delivery.age_seconds >= seconds
+
+    async def _find_purged_ids(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> set[str]:
+        """Return the ids whose records may have been purged. Raises `FlowIdReusedError` if another caller used one."""
+        ids = [received.tx.id for received in batch]
+        values = {"ids": ids, "step": self.step.action.name, "starter": self.choreography.starter}
+        rows = await unit.connection.execute(SELECT_UNUSABLE_IDS, values)
+        if reused := [row.id for row in rows if row.is_reused]:
+            raise FlowIdReusedError(reused[0], self.step)
+        return {row.id for row in rows}
+
+    async def _store_rejection(
+        self, received: ReceivedEvent, error: DockyardError, command: ActionCommand | None = None
+    ) -> Any:
+        """Store an error as the rejection of the action, and return the outcome that the barrier then holds.
+
+        Other services compensate when they see the rejection. Storing it stops a duplicate of the event from running
+        the action later. If a duplicate has already run it, the outcome is `IdempotencyKeyReusedError`, and the event
+        becomes a dead letter. The error of a compensation is not stored.
+        """
+        if self._is_compensation(received.event):
+            return RejectedError(error.message, code=error.code)
+        unit, action = received.tx.unit, self.step.action
+        key = BarrierKey(received.tx.id, action.name, Operation.DO)
+        fingerprint = command.claim_request.fingerprint if command else Fingerprint()
+        claim = BarrierClaimRequest(
+            key, fingerprint, action=action.name, coordinator=self.choreography.starter, is_choreographed=True
+        )
+        barrier = unit.context.safeguards.get(PostgresBarrier)(unit.connection)
+        (verdict,) = await barrier.claim([claim])
+        outcome = known_result(verdict) or to_stored(error)
+        await record_outcomes(barrier, [(key, verdict, outcome)])
+        return from_outcome(outcome, action.result_codec)
+
 
 def publish(tx: Transaction, choreography: Choreography, event_type: type, event: object) -> None:
-    """Publish an event of the flow `tx.id`. Raises `TypeError` if it has another type, and so another meaning."""
+    """Publish an event of the flow `tx.id`. Raises `TypeError` if it is not exactly of `event_type`."""
     if type(event) is not event_type:
         raise TypeError(f"the choreography {choreography.name} needs {event_type.__name__}, not {type(event).__name__}")
     tx.unit.context.get(Publisher).add(tx.unit, choreography.topic, event, tx.id, tx.traceparent, lazy=False)
@@ -249,11 +276,15 @@ class _DeferredOutcomes:
         finished = [key for key, outcome in outcomes if not isinstance(outcome, PendingError)]
         deferred = await take_deferred(unit.connection, finished)
         for key, outcome in outcomes:
-            is_pending = isinstance(outcome, PendingError)
-            if event := await read_deferred(unit.connection, key) if is_pending else deferred.get(key):
+            if isinstance(outcome, PendingError):
+                event = await read_deferred(unit.connection, key)  # The final outcome will need it again.
+            else:
+                event = deferred.get(key)
+            if event is not None:
                 reaction, event_type = self.triggers[event.cause]
                 tx = Transaction(unit, key.transaction_id, key.step, traceparent=event.traceparent)
-                reaction.publish_outcome(tx, reaction.choreography.topic.codec(event_type).receive(event.data), outcome)
+                trigger = reaction.choreography.topic.codec(event_type).receive(event.data)
+                reaction.publish_outcome(tx, trigger, outcome)
 
 
 class CompensationRejectedError(Exception):
@@ -261,20 +292,10 @@ class CompensationRejectedError(Exception):
 
 
 class FlowIdReusedError(Exception):
-    """An error that turns an event into a dead letter, because it is neither clearly new nor clearly a repeat."""
+    """An error that turns an event into a dead letter, because another request or caller has used its flow id."""
 
     def __init__(self, flow_id: str, step: ChoreographyStep) -> None:
         super().__init__(
             f"{step.action.name} has already run for {flow_id}, with another request or for another caller: skip this"
             " event, and start each flow with its own `tx.new_id(prefix)`"
         )
-
-
-# The records of an unfinished flow are kept, so it never needs to compensate a step without one.
-SELECT_UNUSABLE_IDS = text(
-    f"""
-    SELECT id, transaction_id IS NOT NULL AS is_reused FROM unnest(:ids) AS id
-      LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, :step, 'do', 'do')
-     WHERE coalesce(NOT is_choreographed OR coordinator <> :starter, {may_be_purged_sql("id")})
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("ids"))

@@ -147,7 +147,7 @@ class ChoreographyTracker:
     def on_pending(self, event_type: type, waits_for: str) -> Callable[[HookT], HookT]:
         """Declare `async def hook(tx, event) -> datetime`, which returns until when a pending step may take.
 
-        Until then the flow is neither lag nor unfinished work. Five seconds later it is aborted with `wait-timed-out`.
+        Until then the backlog metrics omit the flow. Five seconds later it is aborted with `wait-timed-out`.
 
         Args:
             event_type: The `pending` event of a `ChoreographyStep`.
@@ -174,7 +174,8 @@ class ChoreographyTracker:
         Raises:
             NotFoundError: If no earlier transaction has started such a flow.
         """
-        failure, tx = to_abort_failure(code, message), _for_flow(tx, flow_id)
+        failure = to_abort_failure(code, message)
+        tx = _for_flow(tx, flow_id)
         if (row := await sql.lock(tx.connection, self.kind, flow_id)) is None:
             raise NotFoundError(f"choreography {flow_id} not found")
         if row.status == ENDED:

@@ -51,8 +51,8 @@ class FrameworkContext(ServiceContext):
         timeouts = DatabaseTimeouts(
             settings.database_lock_timeout_seconds,
             settings.database_statement_timeout_seconds,
-            settings.database_idle_transaction_timeout_seconds,
-            settings.breakpoint_seconds,
+            settings.timeouts.idle_transaction_seconds,
+            settings.timeouts.database_margin_seconds,
         )
         open_pool, application = partial(Database, settings.database_url, timeouts=timeouts), f"dockyard-{name}"
         database = open_pool(settings.database_pool_size, application)
@@ -63,9 +63,7 @@ class FrameworkContext(ServiceContext):
         for pool in (database, self.short_lock_database, self.reserved_database, self.cluster_database):
             lifecycle.exit_stack.push_async_callback(pool.close)
         get_certificate_store(settings.tls_directory)  # Refuses invalid certificates at startup.
-        # Twice, because a pause can begin when part of the lease has passed.
-        ttl_seconds = settings.lease_seconds + 2 * settings.breakpoint_seconds
-        leases = PostgresLeaseStore(self.cluster_database, ttl_seconds)
+        leases = PostgresLeaseStore(self.cluster_database, settings.timeouts.lease_seconds)
         super().__init__(name, settings, clock, database, ClusterMembership(leases, clock), lifecycle, safeguards)
         self.lifecycle = lifecycle
         self.safeguards = safeguards

@@ -104,9 +104,7 @@ class ServiceContext:
                     f" or correct DOCKYARD_{self.name.upper()}_PEERS"
                 )
             channel = create_channel(
-                address,
-                get_certificate_store(self.settings.tls_directory),
-                breakpoint_seconds=self.settings.breakpoint_seconds,
+                address, get_certificate_store(self.settings.tls_directory), timeouts=self.settings.timeouts
             )
             self._lifecycle.exit_stack.push_async_callback(channel.close)
             policy = self._safeguards.call_policy(peer, self.clock)

@@ -32,9 +32,8 @@ from dockyard.db.transaction_guard import is_inside_transaction, refuse_inside_t
 from dockyard.errors import InDoubtError, OverloadedError, UnavailableError, ceil_ms
 from dockyard.request.metadata import current_request
 from dockyard.telemetry import metrics
+from dockyard.timeouts import FIXED_TIMEOUTS
 
-# How much longer than a statement's timeout the client waits for a server or network that has stopped responding.
-RESPONSE_MARGIN_SECONDS = 2.0
 POOL_TIMEOUT_SECONDS = 5.0
 BACKGROUND_SHARE = 0.75
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
@@ -69,25 +68,25 @@ class DatabaseTimeouts:
     """The timeouts of a pool's connections, in seconds. `ServiceSettings` documents the first three.
 
     Attributes:
-        breakpoint_seconds: Added to the time that a transaction may be idle, and that a response may take.
+        response_margin_seconds: The extra wait for a server or network that has stopped responding.
     """
 
     lock_seconds: float = 4.0
     statement_seconds: float = 10.0
     idle_transaction_seconds: float = 3.0
-    breakpoint_seconds: float = 0.0
+    response_margin_seconds: float = FIXED_TIMEOUTS.database_margin_seconds
 
     @property
     def response_seconds(self) -> float:
         """The time for which the client waits for the response to a statement."""
-        return self.statement_seconds + RESPONSE_MARGIN_SECONDS + self.breakpoint_seconds
+        return self.statement_seconds + self.response_margin_seconds
 
     def to_settings(self) -> dict[str, str]:
         """Return the timeouts as PostgreSQL settings."""
         seconds = {
             "lock_timeout": self.lock_seconds,
             "statement_timeout": self.statement_seconds,
-            "idle_in_transaction_session_timeout": self.idle_transaction_seconds + self.breakpoint_seconds,
+            "idle_in_transaction_session_timeout": self.idle_transaction_seconds,
         }
         return {name: str(ceil_ms(value)) for name, value in seconds.items()}
 
@@ -296,7 +295,8 @@ class Database:
         if is_old or is_idle or driver.is_closed() or driver.is_in_transaction():
             driver.terminate()
             raise DisconnectionError
-        if entry.info.get("is_read_only", False) != (is_read_only := is_inside_transaction()):
+        is_read_only = is_inside_transaction()
+        if entry.info.get("is_read_only", False) != is_read_only:
             try:
                 dbapi.run_async(lambda _: driver.execute(f"SET default_transaction_read_only = {is_read_only}"))
             except postgres.CONNECT_ERRORS as error:

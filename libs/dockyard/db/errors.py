@@ -98,7 +98,9 @@ def describe_unstorable_value(error: BaseException) -> str:
 
 def sqlstate(error: BaseException | None) -> str:
     """Return the PostgreSQL error code (SQLSTATE), or "" if the error did not come from the server."""
-    return getattr(error and _driver_error(error), "sqlstate", None) or ""
+    if error is None:
+        return ""
+    return getattr(_driver_error(error), "sqlstate", None) or ""
 
 
 def _driver_error(error: BaseException) -> BaseException:

@@ -173,4 +173,6 @@ async def _has_own_session(url: str) -> bool:
         before = await first.fetchval(backend)
         # A pooler now lends that session to the second client, or gives the first client another one.
         async with second.transaction():
-            return bool(await second.fetchval(backend) != before == await first.fetchval(backend))
+            if await second.fetchval(backend) == before:
+                return False
+            return bool(await first.fetchval(backend) == before)

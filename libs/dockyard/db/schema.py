@@ -239,13 +239,13 @@ async def _upgrade(
     service_role: str = "",
 ) -> None:
     """Apply the pending migrations, and retry while a table is locked."""
-    grant = service_role and _build_grant(histories, service_role)
+    grant = _build_grant(histories, service_role) if service_role else ""
 
     def attempt(connection: Connection, lock_timeout_ms: int) -> None:
         framework_schema.create(connection)
         framework_schema.check(connection, service, database)
         framework_schema.record_service(connection, service)
-        if histories[1:] and not histories[1].read_version(connection).heads:
+        if len(histories) > 1 and not histories[1].read_version(connection).heads:
             framework_schema.check_not_applied_by_application(connection, histories[1], database)
         for history in histories:
             Upgrade(connection, history, database, lock_timeout_ms, grant).run(commit=commit)

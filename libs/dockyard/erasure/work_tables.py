@@ -102,10 +102,13 @@ async def erase_or_find(database: Database, table: WorkTable, types: Mapping[str
 async def _find_candidates(
     database: Database, table: WorkTable, types: Mapping[str, type], subject: str
 ) -> AsyncIterator[Any]:
-    """Yield the rows that mention a subject. Its longest part that JSON does not escape occurs in any encoding."""
+    """Yield the rows that mention a subject."""
+    if not types:
+        return
+    # Search for the longest part of the subject that JSON does not escape. It is the same in JSON and in protobuf.
     needle = max(re.split(r'["\\\x00-\x1f\x7f]', subject), key=len).encode()
     values: dict[str, Any] = {"types": list(types), "subject": subject, "needle": needle}
-    while types:
+    while True:
         query = f"""
             SELECT * FROM ({table.rows}) AS work
              WHERE type = ANY(:types) AND (key = :subject OR position(:needle IN data) > 0)
@@ -126,7 +129,8 @@ async def _overwrite(database: Database, table: WorkTable, row_id: int, payload_
     """Erase a row under its lock, because another transaction may have changed it. Return False if it is gone."""
     lock = text(f"SELECT * FROM ({table.rows}) AS work WHERE id = :id FOR UPDATE")  # noqa: S608  (a constant)
     async with database.transaction() as connection:
-        for row in (rows := await connection.execute(lock, {"id": row_id})):
+        rows = await connection.execute(lock, {"id": row_id})
+        for row in rows:
             if (erased := _erase(payload_type, row.data, row.key, subject, is_json=table.is_json)) is not None:
                 await connection.execute(text(table.overwrite), {"id": row_id, "data": erased})
     return bool(rows)
@@ -140,7 +144,8 @@ def _erase(payload_type: type, data: bytes, key: str, subject: str, *, is_json: 
         values = find_values(payload_type, codec.to_json(payload) if is_binary else payload, key)
     except (InvalidRequestError, TypeError, msgspec.DecodeError):
         return None  # A malformed message has no fields.
-    if not (values := [value for value in values if value.subject == subject]):
+    values = [value for value in values if value.subject == subject]
+    if not values:
         return None
     clear_values(payload, values)
     return codec.encode(payload) if is_binary else msgspec.json.encode(payload)

@@ -196,7 +196,7 @@ def advance_encoded(aggregate: Aggregate, event: EncodedEvent) -> None:
 
 @contextmanager
 def checking_aggregates() -> Iterator[None]:
-    """Raise `RuntimeError` after a block of application code if a load would not return an aggregate as it is left."""
+    """Raise `RuntimeError` if a block of application code changes an aggregate in a way that would not be stored."""
     used: dict[int, Aggregate] = {}
     token = _used_aggregates.set(used)
     try:

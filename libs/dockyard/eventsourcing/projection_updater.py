@@ -71,15 +71,15 @@ class ProjectionUpdater:
 
     async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
         async with self._database.transaction(is_background=True) as connection:
-            advanced = await self._advance_in(connection, apply)
-            if advanced[0].events:
+            page, quarantine = await self._advance_in(connection, apply)
+            if page.events:
                 failpoint(f"projection.before-commit:{self._name}")
-        if advanced[0].events:
+        if page.events:
             failpoint(f"projection.after-commit:{self._name}")
         # The errors from a retry of quarantined streams are left for the next retry.
-        for event in advanced[0].events:
+        for event in page.events:
             self._unrecorded.pop(event.stream_id, None)
-        return advanced
+        return page, quarantine
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
         """Apply the next batch of events to the read model, then retry the event streams that failed earlier, if due.
@@ -113,9 +113,8 @@ class ProjectionUpdater:
         The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
         """
         async with self._database.read() as connection:
-            ((newest, position, *quarantine),) = await connection.execute(
-                self._statement(SELECT_STATE), {"name": self._name}
-            )
+            rows = await connection.execute(self._statement(SELECT_STATE), {"name": self._name})
+        newest, position, *quarantine = rows.one()
         return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:

@@ -183,8 +183,8 @@ class Projector:
         """
         if self._should_apply() or self.position == START_POSITION:
             return None
-        state = await self._updater.load_state()
-        return state if state[0].reached > self.position else None
+        page, quarantine = await self._updater.load_state()
+        return (page, quarantine) if page.reached > self.position else None
 
     async def wait_for(self, position: int, timeout_seconds: float) -> bool:
         """Wait until the read model has reached an event store position, and return False on timeout.

@@ -108,7 +108,8 @@ class PostgresEventStore:
         streams: dict[str, tuple[str | None, list[StoredEvent]]] = {}
         for *columns, state in await self._connection.execute(LOAD_FROM_SNAPSHOTS, params):
             event = StoredEvent(*columns)
-            streams.setdefault(event.stream_id, (state, []))[1].append(event)
+            _, events = streams.setdefault(event.stream_id, (state, []))
+            events.append(event)
         return streams
 
     async def save_snapshots(self, stream_type: str, schema: str, snapshots: Mapping[str, Snapshot]) -> None:

@@ -78,7 +78,7 @@ def add(tx: "Transaction", aggregate: Aggregate) -> None:
 
 
 def check_new(aggregate: Aggregate, known: Collection[tuple[type[Aggregate], str]]) -> None:
-    """Raise as `Transaction.add` does, unless an aggregate is new, and none of the `known` classes and ids."""
+    """Raise the errors of `Transaction.add` if an aggregate is not new, or its class and id are in `known`."""
     cls = type(aggregate)
     require_undamaged(aggregate)
     if not is_new(aggregate):

@@ -84,10 +84,16 @@ class AggregateWatcher(Generic[A]):
             self._recent.move_to_end(aggregate.id)
 
     def _recall(self, aggregate_id: str) -> A | None:
-        recent, now = self._recent, self._clock.monotonic()
-        while recent and (len(recent) > RECENT_AGGREGATES_MAX or next(iter(recent.values()))[1] <= now):
-            recent.popitem(last=False)
-        return recent[aggregate_id][0] if aggregate_id in recent else None
+        now = self._clock.monotonic()
+        while self._recent:
+            _, expires_at = next(iter(self._recent.values()))
+            if expires_at > now and len(self._recent) <= RECENT_AGGREGATES_MAX:
+                break
+            self._recent.popitem(last=False)
+        if aggregate_id not in self._recent:
+            return None
+        aggregate, _ = self._recent[aggregate_id]
+        return aggregate
 
     async def _load(self, ids: Sequence[str]) -> Mapping[str, A]:
         async with self._database.read() as connection:

@@ -102,8 +102,10 @@ class GrpcMemoryLimiter:
         """Count the current task's call until gRPC has sent its status, or raise `OverloadedError`."""
         if caller is None:
             group, owner = self._anonymous, context.peer()
+        elif caller.is_service:
+            group, owner = self._services, caller.id
         else:
-            group, owner = self._services if caller.is_service else self._users, caller.id
+            group, owner = self._users, caller.id
         call = CallMemory(self, group, owner, call_bytes, is_client_stream=is_client_stream)
         task = asyncio.current_task()
         assert task is not None, "a gRPC call runs in a task"

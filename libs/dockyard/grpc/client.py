@@ -10,6 +10,7 @@ from google.protobuf.descriptor import Descriptor
 from opentelemetry import propagate
 from opentelemetry.trace import SpanKind
 
+from dockyard.errors import ceil_ms
 from dockyard.grpc import server as grpc_server
 from dockyard.grpc.errors import from_rpc_error
 from dockyard.grpc.reloading_tls_channel import ReloadingTlsChannel
@@ -20,10 +21,9 @@ from dockyard.request.metadata import current_request
 from dockyard.request.sent_requests import begin_request
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import child_span
+from dockyard.timeouts import FIXED_TIMEOUTS, FixedTimeouts
 
 RECONNECT_BACKOFF_MS_MAX = 500
-# The time that one connection attempt may take, including the TLS and HTTP/2 handshakes.
-CONNECT_TIMEOUT_MS = 2_000
 # The minimum time between two DNS lookups, which a channel makes when a connection fails. With gRPC's default of 30
 # seconds, a replaced server would stay unreachable for that long.
 LOOKUP_INTERVAL_MS_MIN = 1_000
@@ -32,16 +32,15 @@ R = TypeVar("R")
 
 
 def create_channel(
-    address: str, certificates: CertificateStore | None = None, *, breakpoint_seconds: float = 0.0
+    address: str, certificates: CertificateStore | None = None, *, timeouts: FixedTimeouts = FIXED_TIMEOUTS
 ) -> grpc.aio.Channel:
     """Create a gRPC channel that detects a dead server with keepalive pings and reconnects quickly.
 
     Args:
         address: `host:port` or `ipv4:host:port,host:port`. Calls are balanced round robin over all its addresses.
         certificates: Enables mTLS. Without it, the channel is not encrypted.
-        breakpoint_seconds: Added to the time that a ping or a connection attempt may take.
+        timeouts: The time that a ping or a connection attempt may take.
     """
-    breakpoint_ms = round(breakpoint_seconds * 1000)
     first, _, others = address.removeprefix("ipv4:").partition(",")
     options = [
         GRPC_NO_PROXY,
@@ -50,11 +49,11 @@ def create_channel(
         ("grpc.lb_policy_name", "round_robin"),
         # Otherwise a new channel inherits the failed connection and the backoff of any other channel to that address.
         ("grpc.use_local_subchannel_pool", 1),
-        *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, grpc_server.PEER_KEEPALIVE_TIMEOUT_MS + breakpoint_ms),
+        *keepalive_options(grpc_server.PEER_KEEPALIVE_MS, ceil_ms(timeouts.client_ping_seconds)),
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_BACKOFF_MS_MAX),
         # Despite its name, this option is the connect timeout (MIN_CONNECT_TIMEOUT in gRPC's connection backoff).
-        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS + breakpoint_ms),
+        ("grpc.min_reconnect_backoff_ms", ceil_ms(timeouts.connect_seconds)),
         ("grpc.dns_min_time_between_resolutions_ms", LOOKUP_INTERVAL_MS_MIN),
         *([("grpc.default_authority", first)] if others else ()),
     ]

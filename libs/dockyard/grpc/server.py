@@ -56,16 +56,10 @@ MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 METADATA_BYTES_MAX = 32 * 1024
 # The server pings a silent client after this interval, and disconnects it if the ping times out.
 KEEPALIVE_MS = 10_000
-KEEPALIVE_TIMEOUT_MS = 5_000
 # Channels between services ping more often, because a frozen replica holds up calls that another could serve.
 PEER_KEEPALIVE_MS = 3_000
-PEER_KEEPALIVE_TIMEOUT_MS = 2_000
 # The time that a new connection has to complete the HTTP/2 handshake.
 HANDSHAKE_TIMEOUT_MS = 10_000
-# The time that a call has to send its first message.
-FIRST_MESSAGE_TIMEOUT_SECONDS = 10.0
-# The time for calls in flight to finish when their connection reaches its maximum age. It exceeds any call's timeout.
-CONNECTION_AGE_GRACE_MS = 90_000
 CONNECTIONS_MAX = 1_000
 # Concurrent calls per connection. The client queues any further calls.
 CONCURRENT_STREAMS_MAX = 128
@@ -253,16 +247,15 @@ def create_server(
         service_names: The full names of the services, for health checks, reflection and metrics.
         add_servicers: Registers the servicers on the server.
         authorise: Runs before every call, except a unary health check.
-        connection_options: Port sharing, the maximum connection age and the memory budget.
+        connection_options: Port sharing, the maximum connection age, the timeouts and the memory budget.
         request_bytes_max: The size limit for a request message.
 
     Returns:
         The server, and an async function that sets its health status to serving (True) or not serving (False).
     """
-    timeout_seconds = FIRST_MESSAGE_TIMEOUT_SECONDS + connection_options.breakpoint_seconds
-    memory = GrpcMemoryLimiter(connection_options.memory_bytes, request_bytes_max, timeout_seconds)
+    timeouts = connection_options.timeouts
+    memory = GrpcMemoryLimiter(connection_options.memory_bytes, request_bytes_max, timeouts.first_message_seconds)
     interceptor = _Interceptor(authorise, memory)
-    breakpoint_ms = round(connection_options.breakpoint_seconds * 1000)
     server = grpc.aio.server(
         interceptors=[interceptor],
         options=[
@@ -271,10 +264,10 @@ def create_server(
             ("grpc.max_metadata_size", METADATA_BYTES_MAX),
             # With SO_REUSEPORT, a second process on the same port receives half of the connections.
             ("grpc.so_reuseport", int(connection_options.reuse_port)),
-            *keepalive_options(KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS + breakpoint_ms),
+            *keepalive_options(KEEPALIVE_MS, ceil_ms(timeouts.server_ping_seconds)),
             ("grpc.server_handshake_timeout_ms", HANDSHAKE_TIMEOUT_MS),
             ("grpc.max_connection_age_ms", int(connection_options.max_age_seconds * 1000)),
-            ("grpc.max_connection_age_grace_ms", CONNECTION_AGE_GRACE_MS + breakpoint_ms),
+            ("grpc.max_connection_age_grace_ms", ceil_ms(timeouts.connection_grace_seconds)),
             ("grpc.max_allowed_incoming_connections", CONNECTIONS_MAX),
             ("grpc.max_concurrent_streams", CONCURRENT_STREAMS_MAX),
             ("grpc.server.max_pending_requests", PENDING_CALLS_MAX),

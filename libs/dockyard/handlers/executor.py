@@ -277,7 +277,7 @@ class Executor(Generic[ItemT, OutcomeT]):
             await asyncio.wait(self._tasks)
 
     async def _execute(self, ticket: _Ticket[ItemT], key: Hashable, trace: otel_context.Context) -> OutcomeT:
-        now, wait_seconds = MONOTONIC(), QUEUE_SECONDS_MAX + self._context.settings.breakpoint_seconds
+        now, wait_seconds = MONOTONIC(), self._context.settings.timeouts.queue_seconds
         locked_row = None
         try:
             with use_context(trace):
@@ -362,7 +362,7 @@ class Executor(Generic[ItemT, OutcomeT]):
         settings, outcomes, begun = self._context.settings, None, []
         try:
             async with open_unit(self._context, wait_for_locks=False) as unit:
-                unit.group_seconds_max = settings.group_commit_timeout_seconds + settings.breakpoint_seconds
+                unit.group_seconds_max = settings.timeouts.group_commit_seconds
                 begun = [ticket for ticket in tickets if ticket.begin()]
                 outcomes = await self._body(unit, [ticket.item for ticket in begun]) if begun else ()
         except Exception as error:

@@ -358,21 +358,17 @@ def _build_request_metadata(scope: Scope, priority: Priority, now: float) -> Req
 
     The client can lower the default `priority` but not raise it. Only GET and HEAD requests get a deadline.
     """
-    extensions = scope.get("extensions")
-    default: RequestMetadata = (
-        extensions.get(REQUEST_METADATA_EXTENSION, BACKGROUND_METADATA) if extensions else BACKGROUND_METADATA
-    )
+    extensions = scope.get("extensions") or {}
+    default: RequestMetadata = extensions.get(REQUEST_METADATA_EXTENSION, BACKGROUND_METADATA)
     deadline = default.deadline
     for name, value in scope["headers"]:
         if name == PRIORITY_HEADER.encode():
             # A client can only lower its priority.
             priority = max(priority, parse_priority(value.decode("latin-1")))
-        elif (
-            name == b"prefer"
-            and scope["method"] in _SAFE_METHODS
-            and (seconds := parse_prefer_wait(value.decode("latin-1")))
-        ):
-            deadline = now + seconds
+        elif name == b"prefer" and scope["method"] in _SAFE_METHODS:
+            seconds = parse_prefer_wait(value.decode("latin-1"))
+            if seconds:
+                deadline = now + seconds
     if deadline == default.deadline and priority is default.priority:
         return default
     return RequestMetadata(deadline, priority, client=default.client)
@@ -414,9 +410,6 @@ def _method_label(scope: Scope) -> str:
     """Return the request's HTTP method as a metric label, or OpenTelemetry's `_OTHER` for an unknown method."""
     method: str = scope["method"]
     return method if method in _KNOWN_METHODS else "_OTHER"
-
-
-# Async, because FastAPI runs a synchronous dependency in a thread.
 
 
 def parse_prefer_wait(prefer: str) -> float:

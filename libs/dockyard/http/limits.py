@@ -77,7 +77,7 @@ class RequestLimitsMiddleware:
 
     def _create_reservation(self, scope: Scope) -> Reservation:
         # The token is not verified yet. A request with a false one is rejected before it has held its memory for long.
-        address = (scope.get("client") or ("",))[0]
+        address = scope["client"][0] if scope.get("client") else ""
         if is_probe(scope):
             return Reservation(self._probes, address)
         header = next((value for name, value in scope["headers"] if name == b"authorization"), b"")

@@ -178,7 +178,8 @@ class _Session:
         self._timeout_seconds = timeout_seconds
         self._connection: MeteredWebSocket = scope["state"].pop(CONNECTION_KEY)
         self._connection.has_session = True
-        self._reservation = Reservation(budget, (scope.get("client") or ("",))[0])
+        address = scope["client"][0] if scope.get("client") else ""
+        self._reservation = Reservation(budget, address)
         header_bytes = sum(len(name) + len(value) + HEADER_OVERHEAD_BYTES for name, value in scope["headers"])
         self._size = CONNECTION_OVERHEAD_BYTES + REQUEST_OVERHEAD_BYTES + header_bytes + len(scope["query_string"])
         self._is_refused = False

@@ -147,9 +147,9 @@ async def run_once(
     new = {request: item for request, item in plans.items() if isinstance(item, NewInvocation)}
 
     async def load(part: slice) -> object:
-        return prefetch and await prefetch(list(new)[part])
+        return await prefetch(list(new)[part]) if prefetch else None
 
-    values = await invoke_handlers(unit, [item.invocation for item in new.values()], prefetch and load)
+    values = await invoke_handlers(unit, [item.invocation for item in new.values()], load if prefetch else None)
     for (request, item), value in zip(new.items(), values, strict=True):
         outcomes[request] = to_stored(value) if isinstance(value, DockyardError) and item.is_final(value) else value
     await record_outcomes(

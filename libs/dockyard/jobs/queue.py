@@ -130,7 +130,7 @@ RECORD_FAILURES = text(
 FORGIVE = text(
     f"UPDATE dockyard.jobs SET open_attempts = open_attempts - 1 WHERE {IS_CURRENT_SQL} AND open_attempts > 0"  # noqa: S608
 ).bindparams(*IDENTITY_PARAMETERS)
-# A replica of another release that has the kind would have claimed one of its jobs.
+# Parks the overdue jobs of unknown kinds, unless a recent claim shows that another release runs that kind.
 PARK_UNDECLARED = text(
     f"""
     WITH overdue AS (
@@ -312,7 +312,8 @@ class JobQueue:
 
     async def _attempt(self, job: Job) -> FailureCause | None:
         """Run a job, note its result for `_store_results`, and return the cause if it has failed."""
-        state, cause = self._kinds[job.kind], None
+        state = self._kinds[job.kind]
+        cause = None
         try:
             with suppress(JobSupersededError):
                 async with self._suspects.turn("the job", job.level):
@@ -340,7 +341,8 @@ class JobQueue:
         decision = decide_retry(
             state.kind.retry, FailureLimits(UNCOUNTED_SECONDS, state.kind.park_after_seconds), attempt
         )
-        self._failed.append(failed := _FailedJob(job, _describe(error), decision))
+        failed = _FailedJob(job, _describe(error), decision)
+        self._failed.append(failed)
         if decision.counts or not job.failing_seconds:
             shows_stack = cause is FailureCause.OWN and not isinstance(error, httpx.HTTPStatusError | InDoubtError)
             log.warning("job failed", extra=_log_fields(failed), exc_info=error if shows_stack else None)

@@ -9,7 +9,7 @@ from dockyard.errors import ROLLOUT_WAIT_SECONDS
 
 # For how long work may be throttled, or be the only one whose dependency is down, before its failures count.
 OUTAGE_SECONDS_MAX = 86_400.0
-# Work whose process has ended during this many attempts in a row is a suspect, and then it may be parked.
+# After how many crashes in a row work is suspected of causing them, and after how many it may be parked.
 SUSPECT_INTERRUPTIONS, INTERRUPTIONS_MAX = 2, 5
 
 

@@ -54,9 +54,11 @@ class KafkaBridge:
         Raises:
             TypeError: If a type that would be written has a field that is marked as personal data.
         """
-        returned = convert and inspect.signature(convert, eval_str=True).return_annotation
-        for exported in [returned] if convert else [event_type, *more_types]:
-            _refuse_personal_data(exported)
+        if convert:
+            _refuse_personal_data(inspect.signature(convert, eval_str=True).return_annotation)
+        else:
+            for exported in (event_type, *more_types):
+                _refuse_personal_data(exported)
         writer = self._writer = self._writer or self._service.registry.add_resource(self._open_writer)
         # The handler must not leave events out itself: whenever it returns, Kafka counts as available.
         when = (lambda event: convert(event) is not None) if convert else None

@@ -191,7 +191,8 @@ class KafkaReader:
         if str((await self._describe()).topic_id) != self._topic_id:
             raise UnavailableError(f"the Kafka topic {self._importer.topic} was recreated")
         await self._importer.check()
-        if times := [time for message in self._batch if (time := message.timestamp()[1]) > 0]:
+        timestamps = [message.timestamp() for message in self._batch]
+        if times := [unix_ms for _, unix_ms in timestamps if unix_ms > 0]:
             self._report_lag(max(0, self._clock.unix_ms() - min(times)) / 1000)
         for message in self._batch:
             await self._handle(consumer, message)

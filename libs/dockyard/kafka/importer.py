@@ -145,7 +145,8 @@ class Importer:
 
     async def advance(self, partition: int, offset: int) -> None:
         """Move an offset past records that need no handler, such as aborted ones and Kafka's transaction markers."""
-        if offset > self._offsets[stream := self._stream(partition)]:
+        stream = self._stream(partition)
+        if offset > self._offsets[stream]:
             async with self._moving(stream, offset):
                 pass
 

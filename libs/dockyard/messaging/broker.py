@@ -50,6 +50,7 @@ class BrokerStreamInfo:
         """
         return (
             self.writer == writer
-            and self.first <= after + 1 <= self.last + 1 <= upto + 1
+            and self.first <= after + 1
+            and after <= self.last <= upto
             and self.count == self.last - self.first + 1
         )

@@ -78,7 +78,8 @@ class QueueLag:
         async with self._context.database.read() as connection:
             handled, self._handled_at = self._handled_at, {}
             if handled:
-                kinds, types = map(list, zip(*handled, strict=True))
+                kinds = [kind for kind, _ in handled]
+                types = [event_type for _, event_type in handled]
                 ages = [self._context.clock.monotonic() - at for at in handled.values()]
                 await connection.execute(SAVE_PROGRESS, {"kinds": kinds, "types": types, "ages": ages})
             for queue, seconds in await connection.execute(SELECT_LAG, {"kinds": list(queues)}):

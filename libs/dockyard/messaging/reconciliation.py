@@ -210,9 +210,8 @@ class StreamReconciler:
             self.last_published[stream], self.consumed_up_to[stream] = await self._reconcile_stream(
                 stream, state, infos.get(stream)
             )
-        if requests := {
-            stream: info.verification_requests for stream, info in infos.items() if info.verification_requests
-        }:
+        requests = {stream: info.verification_requests for stream, info in infos.items() if info.verification_requests}
+        if requests:
             await self._broker.confirm_verification(requests)
         await self._purge(self.consumed_up_to)
         return is_idle
@@ -249,9 +248,8 @@ class StreamReconciler:
 
     async def _report_lag(self, infos: Mapping[str, BrokerStreamInfo], *, is_idle: bool) -> None:
         """Report the lag of the outbox and of each consumer group, even while the broker is down."""
-        offsets = {
-            ("", stream): self.last_published.get(stream, 0) for stream in self.groups_by_stream
-        } | self._group_offsets
+        relay_offsets = {("", stream): self.last_published.get(stream, 0) for stream in self.groups_by_stream}
+        offsets = relay_offsets | self._group_offsets
         groups, streams = [group for group, _ in offsets], [stream for _, stream in offsets]
         lags = dict.fromkeys(groups, 0.0)
         if not is_idle:

@@ -96,7 +96,8 @@ class OutboxRelay:
         next_reconcile_at, self._next_reconcile_at = self._next_reconcile_at, 0.0
         now = self._clock.monotonic()
         # A non-leader always reconciles, because the leader has probably published since its last step.
-        if should_reconcile := now >= next_reconcile_at or not self._is_leader():
+        should_reconcile = now >= next_reconcile_at or not self._is_leader()
+        if should_reconcile:
             next_reconcile_at = now + RECONCILE_INTERVAL_SECONDS
         is_idle = should_reconcile and await self._streams.reconcile()
         published = 0 if is_idle else await self._publish_next()

@@ -19,10 +19,8 @@ def validate_certificates(directory: Path, chain: bytes, key: bytes, ca_bundle: 
     Raises:
         StartupError: If a check fails. The message names the file and the remedy.
     """
-    certificates, trusted = (
-        _parse_certificates(directory / CERT_FILE, chain),
-        _parse_certificates(directory / CA_FILE, ca_bundle),
-    )
+    certificates = _parse_certificates(directory / CERT_FILE, chain)
+    trusted = _parse_certificates(directory / CA_FILE, ca_bundle)
     _check_key(directory, certificates[0], key)
     not_before, not_after = certificates[0].not_valid_before_utc, certificates[0].not_valid_after_utc
     if not not_before <= SystemClock().now() < not_after:

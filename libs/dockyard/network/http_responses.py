@@ -35,7 +35,8 @@ async def limit_body(chunks: AsyncIterable[bytes], headers: httpx.Headers, bytes
             raise httpx.DecodingError(f"its Content-Encoding is not supported; ask for {ACCEPTED_ENCODINGS}")
         data = chunk
         for layer in layers:
-            data = data and layer.decode(data)
+            if data:
+                data = layer.decode(data)
         yield chunk
 
 

@@ -190,4 +190,5 @@ def describe_server(redis: Redis) -> str:
     if isinstance(redis.connection_pool, _SentinelPool):
         return f"Redis primary {redis.connection_pool.service_name}"
     options = redis.connection_pool.connection_kwargs
-    return f"Redis at {options.get('path') or '{}:{}'.format(options.get('host'), options.get('port', 6379))}"
+    address = options.get("path") or f"{options.get('host')}:{options.get('port', 6379)}"
+    return f"Redis at {address}"

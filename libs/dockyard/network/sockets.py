@@ -15,6 +15,7 @@ import grpc
 from dockyard.errors import StartupError
 from dockyard.network.certificates import CertificateStore
 from dockyard.request.memory_budget import DEFAULT_REQUEST_MEMORY_MIB, MIB
+from dockyard.timeouts import FIXED_TIMEOUTS, FixedTimeouts
 
 # The server closes every connection at this age. Calls in flight can finish, and later calls use a new connection, so
 # the client resolves the name again and finds new replicas. Closing only idle connections would sometimes fail a call
@@ -134,13 +135,13 @@ class GrpcServerConnectionOptions:
     Attributes:
         max_age_seconds: The age at which the server gracefully closes a connection.
         reuse_port: If true, another process may listen on the same port (`SO_REUSEPORT`).
-        breakpoint_seconds: Added to the time that a ping or a call on an old connection may take.
+        timeouts: The time that a ping, a first message or a call on an old connection may take.
         memory_bytes: The memory that the calls of all users may hold together.
     """
 
     max_age_seconds: float = CONNECTION_AGE_SECONDS_MAX
     reuse_port: bool = False
-    breakpoint_seconds: float = 0.0
+    timeouts: FixedTimeouts = FIXED_TIMEOUTS
     memory_bytes: int = DEFAULT_REQUEST_MEMORY_MIB * MIB
 
 

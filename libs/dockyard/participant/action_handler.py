@@ -243,7 +243,7 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         return stored
 
     async def _end(self, phase: Phase, result: StoredResult | None, tx: Transaction) -> StoredResult:
-        """Confirm, cancel or compensate the action, and repeat its result. That is None if it may have been purged."""
+        """Confirm, cancel or compensate the action, and return its result. Pass None if that may have been purged."""
         result = result or await self.find_purged_result(tx)
         if result.payload is None:
             return NO_EFFECT
@@ -269,9 +269,11 @@ def _choose_phase(
 ) -> tuple[Phase, StoredResult | None]:
     """Return the phase that a new command needs, and the action's result if a record has it."""
     if command.operation is Operation.DO:
-        return Phase.TRY if command.mode is ExecutionMode.RESERVE else Phase.ACT, None
+        phase = Phase.TRY if command.mode is ExecutionMode.RESERVE else Phase.ACT
+        return phase, None
     if held_result is not None:
-        return Phase.CONFIRM if command.operation is Operation.CONFIRM else Phase.CANCEL, StoredResult(held_result)
+        phase = Phase.CONFIRM if command.operation is Operation.CONFIRM else Phase.CANCEL
+        return phase, StoredResult(held_result)
     assert isinstance(verdict, FirstAttemptVerdict | InProgressVerdict), "other verdicts have a known result"
     return Phase.COMPENSATE, None if verdict.do_result is None else StoredResult.decode(verdict.do_result)
 

@@ -123,7 +123,9 @@ class HoldResolver:
             self._failing.discard((coordinator, mode))
 
     async def _ask(self, coordinator: str, mode: str) -> None:
-        database, group, after = self._context.database, {"coordinator": coordinator, "mode": mode}, ""
+        database = self._context.database
+        group = {"coordinator": coordinator, "mode": mode}
+        after = ""
         while True:
             async with database.read() as connection:
                 ids = (await connection.execute(SELECT_EXPIRED, {**group, "after": after})).column()

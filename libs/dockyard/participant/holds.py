@@ -108,7 +108,7 @@ def step_columns(commands: Sequence[ActionCommand]) -> dict[str, list[str]]:
 
 
 def _timeout_ms(context: FrameworkContext, command: ActionCommand) -> int:
-    settings = context.settings
+    timeouts = context.settings.timeouts
     if command.mode is ExecutionMode.PREPARE:
-        return round((settings.prepared_tx_resolve_after_seconds + settings.breakpoint_seconds) * 1000)
-    return command.hold_timeout_ms or round((settings.hold_timeout_seconds + settings.breakpoint_seconds) * 1000)
+        return round(timeouts.prepared_transaction_seconds * 1000)
+    return command.hold_timeout_ms or round(timeouts.hold_seconds * 1000)

@@ -118,8 +118,8 @@ class DistributedTransactionPurge:
                 await self._delete(prefix, ended_ids)
                 yield len(ended_ids)
             prefix = await self._next_prefix(f"{prefix}_1")  # Every timestamp starts with 0 until the year 2527.
-        for error in failures.values():
-            raise error
+        if failures:
+            raise next(iter(failures.values()))
 
     async def _next_prefix(self, after: str) -> str | None:
         async with self._database.read() as connection:
@@ -130,7 +130,7 @@ class DistributedTransactionPurge:
         before = min_id_at(prefix, max(0, self._clock.unix_ms() - round(self._seconds * 1000)))
         values = {"after": after, "before": before, "seconds": self._seconds, "limit": BATCH_SIZE_MAX}
         async with self._database.read() as connection:
-            return {row[0]: row[1] for row in await connection.execute(SELECT_OLD_COORDINATED, values)}
+            return dict(await connection.execute(SELECT_OLD_COORDINATED, values))
 
     async def _list_ended(
         self, prefix: str, old: dict[str, Sequence[str]], failures: dict[str, UnavailableError | InDoubtError]

@@ -107,7 +107,7 @@ class SupervisedTask:
         self._error_counts[kind] += 1
         count = self._error_counts[kind]
         # Log only the 1st, 2nd, 4th, 8th... error of each type, because an outage can last for hours.
-        if count & (count - 1) == 0:
+        if count.bit_count() == 1:
             extra = {"task": self._name, "error": kind, "count": count}
             log.error("background task failed; restarting", extra=extra, exc_info=error)
 

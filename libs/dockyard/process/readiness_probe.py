@@ -17,7 +17,7 @@ def main(port: str) -> int:
         connection.request("GET", "/readyz")
         response = connection.getresponse()
         sys.stdout.write(response.read().decode())
-        return int(response.status != 200)
+        return 0 if response.status == 200 else 1
     except (OSError, HTTPException) as error:
         sys.stdout.write(f"no response from /readyz: {error}")
         return 1

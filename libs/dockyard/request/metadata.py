@@ -88,7 +88,7 @@ class RequestMetadata(msgspec.Struct, frozen=True):
 
     def raise_if_expired(self) -> None:
         """Raise `UnavailableError` if the client has disconnected or the request's deadline has passed."""
-        if self.client.is_disconnected or (self.deadline != math.inf and self.deadline <= _monotonic()):
+        if self.is_expired(_monotonic()):
             raise UnavailableError(
                 "the request's deadline expired or its client disconnected", code="deadline-exceeded"
             )
@@ -110,19 +110,14 @@ current_request = _current.get
 """Return the `RequestMetadata` of the request that is being handled. Background work has no deadline."""
 
 
-class use_request_metadata:  # noqa: N801  (named like `suppress`; a generator would cost each request a microsecond)
-    """A context manager that sets the current request's deadline, priority and attempt number for a block."""
-
-    __slots__ = ("_metadata", "_token")
-
-    def __init__(self, metadata: RequestMetadata) -> None:
-        self._metadata = metadata
-
-    def __enter__(self) -> None:
-        self._token = _current.set(self._metadata)
-
-    def __exit__(self, *_: object) -> None:
-        _current.reset(self._token)
+@contextmanager
+def use_request_metadata(metadata: RequestMetadata) -> Iterator[None]:
+    """Set the current request's deadline, priority and attempt number for a block."""
+    token = _current.set(metadata)
+    try:
+        yield
+    finally:
+        _current.reset(token)
 
 
 def set_request_metadata(metadata: RequestMetadata) -> None:

@@ -36,7 +36,8 @@ _current: ContextVar[SentRequests | None] = ContextVar("sent requests", default=
 @contextmanager
 def track_requests() -> Iterator[SentRequests]:
     """Yield the record of the requests that the block and its tasks make with the framework's clients."""
-    token = _current.set(requests := SentRequests())
+    requests = SentRequests()
+    token = _current.set(requests)
     try:
         yield requests
     finally:
@@ -53,7 +54,8 @@ def begin_request() -> Callable[[], None]:
         return lambda: None
     if requests.is_closed:
         raise UnavailableError("the outside call that started this task has ended", code="deadline-exceeded")
-    requests.tasks.append(task := asyncio.current_task())
+    task = asyncio.current_task()
+    requests.tasks.append(task)
     return lambda: requests.tasks.remove(task)
 
 

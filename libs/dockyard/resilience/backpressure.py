@@ -34,8 +34,8 @@ class Backpressure:
 
     def check(self) -> None:
         """Raise `OverloadedError` if any backlog of accepted work is older than its limit, naming the oldest."""
-        limits = self._lag_seconds_max.items()
-        lagging = [(lag, name) for name, limit in limits if (lag := self._find_lag(name) or 0.0) > limit]
+        lags = {name: self._find_lag(name) or 0.0 for name in self._lag_seconds_max}
+        lagging = [(lag, name) for name, lag in lags.items() if lag > self._lag_seconds_max[name]]
         if lagging:
             seconds, backlog = max(lagging)
             raise OverloadedError(

@@ -34,7 +34,8 @@ class DefaultRateLimit:
         Raises:
             RateLimitedError: If the caller has used its quota, and the request is no replay of a command.
         """
-        policy, client = self._scoped_policy if is_scoped else self._policy, f"{operation} {caller.id}"
+        policy = self._scoped_policy if is_scoped else self._policy
+        client = f"{operation} {caller.id}"
         decision = await self._limiter.acquire(policy, client)
         if decision.allowed:
             release = partial(self._limiter.release, policy, client)

@@ -103,7 +103,8 @@ def response_failure(response: httpx.Response) -> UnavailableError | InDoubtErro
     is_throttled = status == httpx.codes.TOO_MANY_REQUESTS
     if not (is_throttled or status in OUTAGE_STATUSES or response.is_server_error):
         return None
-    seconds, code = retry_after_seconds(response), PEER_UNAVAILABLE if status in OUTAGE_STATUSES else ""
+    seconds = retry_after_seconds(response)
+    code = PEER_UNAVAILABLE if status in OUTAGE_STATUSES else ""
     if seconds or is_throttled:
         code = RateLimitedError.default_code
     had_no_effect = is_throttled and not response.extensions.get(EARLIER_ATTEMPT_IN_DOUBT)

@@ -145,7 +145,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
 
     async def _send_once(self, request: httpx.Request, call: HttpCall) -> httpx.Response:
         """Send a request, and tell an enclosing outside call whether the server may have processed it."""
-        report_not_processed, is_sent, was_in_doubt = begin_request(), False, call.is_in_doubt
+        report_not_processed = begin_request()
+        is_sent, was_in_doubt = False, call.is_in_doubt
 
         def on_sending() -> None:
             nonlocal is_sent

@@ -794,8 +794,8 @@ def compile_saga(saga: Saga[Any], coordinator: str = ANY_COORDINATOR, version: i
 def list_versions(saga: Saga[Any]) -> range:
     """Return the versions that a declaration describes: from the last one before its oldest change to its own."""
     steps = saga._declaration.steps.values()
-    before_changes = [*(step.since - 1 for step in steps), *(step.until for step in steps)]
-    return range(min(filter(None, before_changes), default=saga.version), saga.version + 1)
+    before_changes = [step.since - 1 for step in steps if step.since > 1] + [step.until for step in steps if step.until]
+    return range(min(before_changes, default=saga.version), saga.version + 1)
 
 
 def _remote_step(activity: RemoteActivity, name: str, kind: StepKind, *, compensate: bool) -> Step:

@@ -33,10 +33,9 @@ from dockyard.request.metadata import Deadline
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.telemetry import metrics
+from dockyard.timeouts import FIXED_TIMEOUTS, FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 
-# The upper limit of a call's timeout. Only a command that is reported as pending is awaited until its own deadline.
-CALL_TIMEOUT_SECONDS_MAX = 10.0
 # Bounds how long a command waits for the rest of its batch.
 COMMANDS_PER_CALL_MAX = 128
 # Commands that may wait for a call. Further commands fail with `OverloadedError`, and their sagas retry.
@@ -83,14 +82,14 @@ class CommandBatcher:
         policy: The circuit breaker and the hedging policy for this participant.
         call: Sends a batch of command messages with a timeout in seconds, and returns their results in order.
         clock: The source of time for deadlines.
-        breakpoint_seconds: Added to the upper limit of a call's timeout.
+        timeout_seconds_max: The upper limit of a call's timeout.
     """
 
-    def __init__(self, policy: CallPolicy, call: SendCommands, clock: Clock, breakpoint_seconds: float = 0.0) -> None:
+    def __init__(self, policy: CallPolicy, call: SendCommands, clock: Clock, timeout_seconds_max: float) -> None:
         name = policy.peer
         self._policy = policy
         self._call = call
-        self._call_timeout_seconds_max = CALL_TIMEOUT_SECONDS_MAX + breakpoint_seconds
+        self._call_timeout_seconds_max = timeout_seconds_max
         self._clock = clock
         batcher = partial(
             Batcher[_PendingCommand, bytes],
@@ -239,9 +238,11 @@ def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
     return error_type(fault.message, code=fault.code, retry_after_seconds=fault.retry_after_ms / 1000 or None)
 
 
-def create_command_batcher(peer: GrpcServiceClient, clock: Clock, breakpoint_seconds: float = 0.0) -> CommandBatcher:
+def create_command_batcher(
+    peer: GrpcServiceClient, clock: Clock, timeouts: FixedTimeouts = FIXED_TIMEOUTS
+) -> CommandBatcher:
     """Create the transport to a service, with streams on its gRPC channel."""
-    return CommandBatcher(peer.policy, _CommandStreams(peer, clock).send, clock, breakpoint_seconds)
+    return CommandBatcher(peer.policy, _CommandStreams(peer, clock).send, clock, timeouts.command_batch_seconds)
 
 
 class _CommandStreams:

@@ -42,7 +42,10 @@ from dockyard.transaction import Transaction
 
 def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]:
     """Yield a plan's steps: those before the pivot, the decision, and those after it."""
-    before, pivots, after = ([step for step in declaration.steps.values() if step.kind is kind] for kind in StepKind)
+    steps = declaration.steps.values()
+    before = [step for step in steps if step.kind is StepKind.COMPENSATABLE]
+    pivot = next((step for step in steps if step.kind is StepKind.PIVOT), None)
+    after = [step for step in steps if step.kind is StepKind.RETRIABLE]
     if variant.mode is not ExecutionMode.IMMEDIATE and not any(step.resource for step in before):
         raise InvalidSagaDefinitionError(
             f"saga {variant.name} has no action before its pivot, so there is nothing to hold or prepare"
@@ -50,7 +53,7 @@ def _arrange_steps(declaration: Declaration, variant: Variant) -> Iterator[Step]
     # The first step does nothing. Its compensation, `on_failure`, therefore runs last.
     name, on_failure = declaration.first_step, declaration.on_failure or NOTHING_TO_UNDO
     yield Step(name, LocalActivity(name), on_failure, undo_retry=declaration.completion_retry)
-    decision = _pivot_steps(pivots[0] if pivots else None, declaration, variant, is_first=not before)
+    decision = _pivot_steps(pivot, declaration, variant, is_first=not before)
     if variant.mode is ExecutionMode.IMMEDIATE:
         yield from [*before, *decision]
     else:
@@ -96,9 +99,9 @@ def compile_variant(declaration: Declaration, variant: Variant, coordinator: str
         variant.outage_wait_seconds,
         variant.mode,
         declaration.input_codec,
-        min(hold_seconds / 2, QUEUE_WAIT_SECONDS),
-        next((step.name for step in steps[1:] if step.is_log_only), ""),
-        hold_seconds,
+        queue_wait_seconds=min(hold_seconds / 2, QUEUE_WAIT_SECONDS),
+        log_only_decision=next((step.name for step in steps[1:] if step.is_log_only), ""),
+        hold_seconds=hold_seconds,
     )
     return CompiledSaga(plan, declaration)
 

@@ -30,7 +30,7 @@ from dockyard.payloads import SAGA_VALUE_BYTES_MAX, check_size, contains_nul
 from dockyard.personal_data import marked_keys
 from dockyard.saga import decisions, waits
 from dockyard.saga.compiler import CompiledSaga
-from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Decision
+from dockyard.saga.definition import EXTERNAL, FINDER, LOCAL, WAIT, Activity, Decision
 from dockyard.saga.direct_start import DirectStarter
 from dockyard.saga.external_steps import ExternalStepRunner
 from dockyard.saga.isolation_detector import IsolationDetector
@@ -52,7 +52,7 @@ from dockyard.saga.remote_participant import open_participant
 from dockyard.saga.run import Failure, SagaStatus, transaction_id_of
 from dockyard.saga.scheduler import SagaScheduler
 from dockyard.saga.state_machine import COMPENSATED, SagaState, describe_state, fold
-from dockyard.saga.step_invoker import SagaParticipant, StepInvoker
+from dockyard.saga.step_invoker import SagaParticipant, StepInvoker, attempt_timeout_seconds
 from dockyard.saga.undo import StepFinder
 from dockyard.saga.versions import DeclaredSagas
 from dockyard.telemetry import metrics
@@ -208,8 +208,7 @@ class CoordinatorRuntime:
             StepInvoker(
                 {**own_participants, **self.participants},
                 context.clock,
-                settings.breakpoint_seconds,
-                self._action_timeout,
+                self._attempt_timeout,
                 {client.name: RPC_ATTRIBUTES | describe_address(client.address) for client in clients},
             ),
             self.log,
@@ -275,6 +274,9 @@ class CoordinatorRuntime:
         params = {"peer_tokens": list(membership.peer_tokens), "runnable_keys": self.declared.runnable_keys}
         async with self.context.database.read() as connection:
             return int(await connection.scalar(COUNT_STRANDED, params))
+
+    def _attempt_timeout(self, activity: Activity) -> float:
+        return attempt_timeout_seconds(activity, self._action_timeout) + self.context.settings.breakpoint_seconds
 
     def _action_timeout(self, action: Action[Any, Any]) -> float | None:
         if action.participant != self.context.name:

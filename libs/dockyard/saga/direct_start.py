@@ -70,14 +70,15 @@ class DirectStarter:
             UnavailableError: If nothing was stored.
             InDoubtError: If the connection was lost during the statement.
         """
-        request, operation, is_replay = _StartRequest(instance), _operation_of(saga), False
+        operation = _operation_of(saga)
+        request = _StartRequest(instance)
         if key is not None:
             digests = fingerprint_of(content, instance.business_key.encode(), saga.plan.input_codec.type)
             fingerprint = with_http_digest(digests, key, operation)
             key = callers_key(key)
-            request = _StartRequest(
-                instance, TRANSACTION_ID.check("key", key_transaction_id(key)), operation, fingerprint
-            )
+            key_id = TRANSACTION_ID.check("key", key_transaction_id(key))
+            request = _StartRequest(instance, key_id, operation, fingerprint)
+        is_replay = False
         try:
             is_replay = not await self._batcher.submit(request)
         finally:

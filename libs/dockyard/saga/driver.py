@@ -103,8 +103,9 @@ class SagaDriver:
             if self._unsaved and (not instructions or self._has_effect(instructions[0])):
                 await self._save()  # The log is durable before the next step begins.
             elif local_commit := self._plan_local_commit(instructions):
-                async with self._guard(local_commit[0].name):
-                    await self._commit_locally(*local_commit)  # A local step and its log entries, in one transaction.
+                step, operation, entries = local_commit
+                async with self._guard(step.name):
+                    await self._commit_locally(step, operation, entries)  # A step and its entries, in one transaction.
             elif isinstance(first := instructions[0], WriteLogInstruction):
                 self._append(first.entry)  # A decision, such as to compensate, or the saga's end.
             elif isinstance(first, SelectInstruction):
@@ -251,7 +252,7 @@ class SagaDriver:
         return self._records[self._saved_count :]
 
     async def _save(self) -> None:
-        """Make the appended entries durable. If they include the decision and an abort came first, take that back."""
+        """Make the appended entries durable. If an abort came first, discard the decision to commit among them."""
         async with self._saving:
             if not (records := self._unsaved):
                 return
@@ -291,7 +292,8 @@ class SagaDriver:
                 operation, entries = Operation.UNDO, [UndoDone(name, {})]
             case _:
                 return None
-        if self._local_commit_at or not self._is_local(step := self._plan.step(name), operation):
+        step = self._plan.step(name)
+        if self._local_commit_at or not self._is_local(step, operation):
             return None
         match next_instructions(self._plan, reduce(apply, entries, self._state)):
             case [WriteLogInstruction(entry=Ended() as end)]:
@@ -320,7 +322,8 @@ class SagaDriver:
                     await context.committer.commit(step.activity_for(operation), attempt, request)
                 for entry in entries:
                     self._append(entry)
-                self._saved_count, self._may_have_crashed = len(self._records), False
+                self._saved_count = len(self._records)
+                self._may_have_crashed = False
         except Exception as error:  # noqa: BLE001  # A handler may raise anything.
             extra = {"saga_id": saga_id, "step": step.name, "error": repr(error)}
             log.warning("saga step failed to commit with its log entries; retrying it alone", extra=extra)

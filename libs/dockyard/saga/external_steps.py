@@ -70,8 +70,9 @@ class ExternalStepRunner:
             raise TransactionExpiredError(
                 "the saga's id is older than TRANSACTION_HISTORY_RETENTION_DAYS; use a new one"
             )
-        # In this order, the attempt ends within its time of any takeover, however long this process is paused.
-        ends_at, driver = executor.end_of_new_attempt(), asyncio.current_task()
+        driver = asyncio.current_task()
+        # Set the deadline before checking the lease, so that a pause of this process cannot extend it after a takeover.
+        ends_at = executor.end_of_new_attempt()
         if self._context.membership.token != history.instance.owner_token:
             raise LogConflictError(history.instance.saga_id)
 

@@ -123,7 +123,7 @@ async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
     lost_commits = await decisions.record(unit.connection, wanted)
     outcomes: dict[_LocalWork, Outcome] = {work: lost_commits.get(work.run.saga_id, NO_EFFECT) for work in group}
     runnable = [work for work in group if work.run.saga_id not in lost_commits]
-    load = group[0].activity.prefetch and partial(_load, unit)
+    load = partial(_load, unit) if group[0].activity.prefetch else None
     outcomes |= await run_once(unit, runnable, partial(_plan, unit), load)
     failed = {work for work, outcome in outcomes.items() if isinstance(outcome, Exception) or outcome.code}
     failed_commits = [
@@ -137,7 +137,7 @@ async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
 
 async def _load(unit: UnitOfWork, group: Sequence[_LocalWork]) -> object:
     prefetch = group[0].activity.prefetch
-    return prefetch and await prefetch(Transaction(unit), [work.run for work in group])
+    return await prefetch(Transaction(unit), [work.run for work in group]) if prefetch else None
 
 
 async def _plan(

@@ -31,8 +31,6 @@ COORDINATOR_SERVICE = coordination_pb2.DESCRIPTOR.services_by_name["CoordinatorS
 HOLD_EXPIRED = Failure("hold-expired", "a participant waited too long for the decision")
 # Participants send up to 100 ids per `Resolve` call and up to 1,000 per `ListEnded` call.
 TRANSACTIONS_MAX = 1000
-# Less than a participant waits for the response, so that one slow abort does not withhold the other outcomes.
-ABORT_TIMEOUT_SECONDS = 3.0
 UNFINISHED_STATES = frozenset(get_args(DistributedTransactionStatus)) - {ENDED}
 
 SELECT_DECISIONS = text(
@@ -123,7 +121,7 @@ class OutcomeService:
         return await self._load_outcomes(saga_ids)
 
     async def _abort(self, saga_id: str) -> None:
-        timeout_seconds = ABORT_TIMEOUT_SECONDS + self._context.settings.breakpoint_seconds
+        timeout_seconds = self._context.settings.timeouts.abort_seconds
         try:
             async with asyncio.timeout(timeout_seconds), open_unit(self._context) as unit:
                 is_aborted = await self._runtime.abort(Transaction(unit), saga_id, HOLD_EXPIRED)

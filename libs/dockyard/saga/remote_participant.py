@@ -125,7 +125,7 @@ def open_participant(context: FrameworkContext, name: str) -> RemoteParticipant:
     """Create a coordinator's client for a participant. The coordinator's own actions run in its process."""
     if name == context.name:
         return RemoteParticipant(name, _OwnActions(context))
-    batcher = create_command_batcher(context.grpc_client(name), context.clock, context.settings.breakpoint_seconds)
+    batcher = create_command_batcher(context.grpc_client(name), context.clock, context.settings.timeouts)
     return RemoteParticipant(context.name, batcher)
 
 

@@ -1,4 +1,4 @@
-"""The one way into a replica: it claims runnable sagas while it has room for their kind.
+"""The scheduler, which claims runnable sagas for a replica, up to a concurrency limit for each kind.
 
 A saga is runnable if it is new, if its wait has ended, if an operator has resumed it, or if its owner has failed. Until
 a replica has room, it is only a row. Each kind of saga (its name) has its own limit, so no kind delays another. An
@@ -176,7 +176,7 @@ class SagaScheduler:
         for saga_id, stored in found.items():
             if stored is None or _key(stored.instance) not in self._plans or not self._can_run(stored):
                 self._skipped_until[saga_id] = now + UNDECODABLE_SECONDS
-                self.poll_soon()  # It may have hidden others.
+                self.poll_soon()  # It used up a row of the query's limit, so more sagas may be runnable.
             elif not self._is_alive(stored.instance.owner_token):
                 self._start(stored)
 

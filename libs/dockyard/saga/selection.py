@@ -134,7 +134,7 @@ def _undo_step(step: Step, entry: ItemsDecided, index: int) -> Step:
     assert isinstance(step.do, RemoteActivity)
     key = entry.keys[index]
     do = replace(step.do, key=key, action_succeeded=key in entry.succeeded)
-    undo = replace(step, do=do, undoes=None, kind=StepKind.RETRIABLE if index else step.kind)
+    undo = replace(step, do=do, undoes=None, kind=step.kind if index == 0 else StepKind.RETRIABLE)
     return undo if len(entry.keys) == 1 else replace(undo, name=_shorten(f"{step.name}:{key}"), item_of=step.name)
 
 

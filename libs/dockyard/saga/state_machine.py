@@ -356,8 +356,10 @@ def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
 
 def is_urgent(saga: SagaPlan, state: SagaState) -> bool:
     """Return whether a saga must not wait for its turn: it compensates, or may have a hold or a prepare."""
-    if state.undo is not None or saga.mode is ExecutionMode.IMMEDIATE:
-        return state.undo is not None
+    if state.undo is not None:
+        return True
+    if saga.mode is ExecutionMode.IMMEDIATE:
+        return False
     phases = [state.step_state(step.name) for step in saga.steps if step.first_phase or step.resource]
     may_have_begun = not state.is_waiting or any(phase != _NOT_STARTED for phase in phases)
     return may_have_begun and not all(phase.done for phase in phases)
@@ -445,7 +447,9 @@ def skippable_steps(saga: SagaPlan, state: SagaState) -> tuple[str, ...]:
             remaining = [(step, _is_stuck(step, state.step_state(step.name))) for step in not_done if is_pivot_done]
         case _:
             return ()
-    return tuple(step.name for step, stuck in sorted(remaining, key=lambda candidate: not candidate[1]))
+    stuck = [step.name for step, is_stuck in remaining if is_stuck]
+    others = [step.name for step, is_stuck in remaining if not is_stuck]
+    return (*stuck, *others)
 
 
 def steps_in_flight(saga: SagaPlan, state: SagaState) -> tuple[str, ...]:
@@ -475,14 +479,13 @@ def current_step(saga: SagaPlan, state: SagaState) -> str:
         return ""
     if state.undo is None:
         remaining = [step for step in _current_group(saga, state) or () if not state.step_state(step.name).done]
-        return (
-            min(remaining, key=lambda step: not _is_stuck(step, state.step_state(step.name))).name if remaining else ""
-        )
-    groups = (
-        [step for step in group if _needs_undo(saga, step, state)] for group in reversed(_reached_groups(saga, state))
-    )
-    remaining = next((group for group in groups if group), [])
-    return max(remaining, key=lambda step: state.step_state(step.name).undo_failures).name if remaining else ""
+        stuck = [step for step in remaining if _is_stuck(step, state.step_state(step.name))]
+        candidates = stuck or remaining
+        return candidates[0].name if candidates else ""
+    for group in reversed(_reached_groups(saga, state)):
+        if remaining := [step for step in group if _needs_undo(saga, step, state)]:
+            return max(remaining, key=lambda step: state.step_state(step.name).undo_failures).name
+    return ""
 
 
 def next_instructions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:

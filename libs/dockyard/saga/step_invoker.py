@@ -168,14 +168,28 @@ class SagaParticipant(Protocol):
         ...
 
 
+def attempt_timeout_seconds(
+    activity: Activity,
+    action_timeout: Callable[[Action[Any, Any]], float | None] = lambda action: action.timeout_seconds,
+) -> float:
+    """Return the timeout of one attempt. `action_timeout` returns that of an action's handler, if it is known."""
+    seconds = activity.timeout_seconds
+    if isinstance(activity, RemoteActivity) and (seconds is None or activity.function):
+        # The participant needs time for its queue and its commits, besides that for the function.
+        function_seconds = seconds or action_timeout(activity.action)
+        seconds = function_seconds + ATTEMPT_MARGIN_SECONDS if function_seconds else None
+        if seconds and activity.function:
+            seconds *= 2  # After a takeover, it first waits out the former owner's attempt.
+    return seconds or TIMEOUT_SECONDS
+
+
 class StepInvoker:
     """The invoker that makes one attempt of a step and returns a log entry for it.
 
     Args:
         participants: The participants, by the name that activities use.
         clock: The source of time.
-        breakpoint_seconds: Added to the timeout of every step.
-        action_timeout: Returns the timeout in seconds of an action's handler, or None if it is not known.
+        attempt_timeout: Returns the timeout in seconds of one attempt of an activity.
         peer_attributes: The span attributes of a call, for each participant in another process.
     """
 
@@ -183,15 +197,13 @@ class StepInvoker:
         self,
         participants: Mapping[str, SagaParticipant],
         clock: Clock,
-        breakpoint_seconds: float = 0.0,
-        action_timeout: Callable[[Action[Any, Any]], float | None] = lambda action: action.timeout_seconds,
+        attempt_timeout: Callable[[Activity], float] = attempt_timeout_seconds,
         peer_attributes: Mapping[str, Mapping[str, str | int]] | None = None,
     ) -> None:
         self.peer_attributes = peer_attributes or {}
-        self._action_timeout = action_timeout
+        self._attempt_timeout = attempt_timeout
         self._participants = participants
         self._clock = clock
-        self._breakpoint_seconds = breakpoint_seconds
         # When each activity, such as `reserve-room.do`, last got a response for any saga.
         self._responded_at: defaultdict[str, float] = defaultdict(lambda: -math.inf)
 
@@ -223,7 +235,8 @@ class StepInvoker:
 
     def select(self, instance: SagaInstance, saga: SagaPlan, state: SagaState, name: str) -> AnyLogEntry:
         """Evaluate a step's condition or item list, and return the result or the failure as a log entry."""
-        step, run = saga.step(name), saga.new_run(instance.saga_id, instance.input, state.results, step=saga.step(name))
+        step = saga.step(name)
+        run = saga.new_run(instance.saga_id, instance.input, state.results, step=step)
         try:
             with _rejecting_errors("condition or item list", instance.saga_id, name):
                 entry = select(step, run)
@@ -377,14 +390,7 @@ class StepInvoker:
         """Return None for a local step: its participant applies the timeout, and rolls the transaction back."""
         if isinstance(activity, LocalActivity):
             return None
-        seconds = activity.timeout_seconds
-        if isinstance(activity, RemoteActivity) and (seconds is None or activity.function):
-            # The participant needs time for its queue and its commits, besides that for the function.
-            function_seconds = seconds or self._action_timeout(activity.action)
-            seconds = function_seconds + ATTEMPT_MARGIN_SECONDS if function_seconds else None
-            if seconds and activity.function:
-                seconds *= 2  # After a takeover, it first waits out the former owner's attempt.
-        return (seconds or TIMEOUT_SECONDS) + self._breakpoint_seconds
+        return self._attempt_timeout(activity)
 
 
 def _with_request(activity: Activity, state: SagaState, attempt: ActivityAttempt, clock: Clock) -> ActivityAttempt:

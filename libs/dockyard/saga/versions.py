@@ -193,9 +193,9 @@ def _find_problem(
     is_new_release: bool,
 ) -> str:
     """Return the reason why these sagas prevent the replica's start, with the remedy, or an empty string."""
-    name, version = key = unfinished.saga, unfinished.version
+    name, version = unfinished.saga, unfinished.version
     declared_versions = [number for saga, number in declared.sagas if saga == name]
-    if key not in declared.sagas:
+    if (name, version) not in declared.sagas:
         # A missing name has no version to compare with. If this release has run before, a later one added the name.
         is_older = version < max(declared_versions) if declared_versions else is_new_release
         remedy = (

@@ -193,7 +193,7 @@ class GrpcApis:
         options = GrpcServerConnectionOptions(
             max_age_seconds=choose_connection_age(settings.shutdown_delay_seconds),
             reuse_port=settings.reuse_port,
-            breakpoint_seconds=settings.breakpoint_seconds,
+            timeouts=settings.timeouts,
             memory_bytes=settings.request_memory_mib * MIB,
         )
         return create_server([item.name for item in served], register_all, authorise_call, options, request_bytes_max)

@@ -89,12 +89,15 @@ def _to_setting(value: object) -> object:
 def fill_in_telemetry(name: str, version: str, settings: ServiceSettings) -> Iterator[None]:
     """Write the framework's logs and export its traces, unless the application has set up its own."""
     with ExitStack() as stack:
-        if not (logger := logging.getLogger("dockyard")).hasHandlers():
-            logger.addHandler(handler := create_json_handler(name))
+        logger = logging.getLogger("dockyard")
+        if not logger.hasHandlers():
+            handler = create_json_handler(name)
+            logger.addHandler(handler)
             logger.setLevel(settings.log_level)
             stack.callback(logger.removeHandler, handler)
         if is_exporter_configured() and isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider):
-            trace.set_tracer_provider(provider := create_tracer_provider(name, version))
+            provider = create_tracer_provider(name, version)
+            trace.set_tracer_provider(provider)
             stack.callback(provider.force_flush)
         yield
 

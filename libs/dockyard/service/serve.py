@@ -382,8 +382,9 @@ async def _start_grpc_servers(settings: ServiceSettings, components: ServiceComp
         (components.internal_grpc, settings.internal_grpc_port),
     ):
         if grpc_server is not None and port:
-            bind_grpc(grpc_server[0], settings.host, port, get_certificate_store(settings.tls_directory))
-            await grpc_server[0].start()
+            server, _ = grpc_server
+            bind_grpc(server, settings.host, port, get_certificate_store(settings.tls_directory))
+            await server.start()
             started.append(grpc_server)
     return started
 

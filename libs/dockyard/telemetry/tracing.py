@@ -197,7 +197,7 @@ def root_span(name: str, *, attributes: Attributes = None) -> AbstractContextMan
 
 def has_trace(context: Context | None = None) -> bool:
     """Return whether work belongs to a trace, sampled or not. A background task has none."""
-    return trace.get_current_span(context).get_span_context().trace_id > _BACKGROUND_TRACE_ID
+    return trace.get_current_span(context).get_span_context().trace_id not in {0, _BACKGROUND_TRACE_ID}
 
 
 def ensure_trace(name: str) -> AbstractContextManager[object]:

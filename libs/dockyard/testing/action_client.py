@@ -92,7 +92,8 @@ class CommandSender:
         """Send a command and return its encoded result. Fail the test if the outcome is not the expected one."""
         __tracebackhide__ = True
         result = self.client.execute(self.build_command(operation))
-        expected, outcome = "rejection" if expect_rejection else "result", result.WhichOneof("outcome")
+        expected = "rejection" if expect_rejection else "result"
+        outcome = result.WhichOneof("outcome")
         if outcome != expected:
             error = result.rejection if outcome == "rejection" else result.fault
             actual = "a result" if outcome == "result" else f"the {outcome} {error.code}: {error.message}"

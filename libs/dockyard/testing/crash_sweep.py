@@ -61,13 +61,15 @@ def sweep(system: "RunningSystem", scenario: Scenario, sample: int | None, only:
     takes_system = any(item.default is item.empty for item in inspect.signature(scenario).parameters.values())
 
     def run() -> None:
-        if inspect.iscoroutine(result := scenario(system) if takes_system else scenario()):  # type: ignore[call-arg]
+        result = scenario(system) if takes_system else scenario()  # type: ignore[call-arg]
+        if inspect.iscoroutine(result):
             result.close()
             raise TypeError(f"declare the scenario {name} with `def` instead of `async def`")
         system.wait_until_settled()
 
     points = [CrashPoint.parse(only)] if only else _record(system, run, strict=strict)
     if sample is not None and sample < len(points):
+        # Divide the points into `sample` equal parts, and take the middle one of each.
         points = [points[(2 * index + 1) * len(points) // (2 * sample)] for index in range(sample)]
     killed = []
     for number, point in enumerate(points, 1):

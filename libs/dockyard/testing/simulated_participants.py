@@ -132,7 +132,8 @@ class ScriptedParticipants:
         if (Operation.DO, f"{name}()") in self._scripts:
             return self._play(self._scripts[Operation.DO, f"{name}()"], run, self._count(step, name))
         self._count(step, name)
-        tx = SimulatedTransaction(self.store.copy(), self._clock, run.id, step and step_key(step, run.saga_id), name)
+        key = step_key(step, run.saga_id) if step else ""
+        tx = SimulatedTransaction(self.store.copy(), self._clock, run.id, key, name)
         guard = TransactionGuard()
         with _failing_on_bugs(name), guard.inside(), checking_aggregates():
             result = await function(tx)

@@ -256,7 +256,10 @@ class SimulatedSaga(StepResults):
         end = self.now + duration
         if any(isinstance(self._plan.step(pending.step).do, RemoteActivity) for pending in self.pending):
             self._continue()
-        while self.pending and (deadline := min(pending.until for pending in self.pending)) <= max(end, self.now):
+        while self.pending:
+            deadline = min(pending.until for pending in self.pending)
+            if deadline > max(end, self.now):
+                break
             self._clock.time = max(deadline, self.now)
             self._continue()
         self._clock.time = max(end, self.now)

@@ -76,7 +76,8 @@ def timer_router(get_database: Callable[[], Database]) -> APIRouter:
         async with get_database().read() as connection:
             rows = await connection.execute(SELECT_PAGE, values | {"limit": page_size + 1})
         timers = [TimerSummary(*row) for row in rows[:page_size]]
-        last = f"{(timers[-1].due_at - EPOCH) // MICROSECOND}-{timers[-1].timer_id}" if rows[page_size:] else ""
+        has_more = len(rows) > page_size
+        last = f"{(timers[-1].due_at - EPOCH) // MICROSECOND}-{timers[-1].timer_id}" if has_more else ""
         return TimerPage(timers, encode_page_token(last, "timers", command))
 
     return routes

@@ -63,8 +63,10 @@ class Scheduler:
     ) -> None:
         """Buffer a new timer. See `Transaction.schedule`."""
         self._check(command)
-        delay, data = check_due_time(command, after, at, tx.now), encode_timer(command, request, key)
-        at = at and at.astimezone(UTC) - tx.unit.context.time_offset
+        delay = check_due_time(command, after, at, tx.now)
+        data = encode_timer(command, request, key)
+        if at is not None:
+            at = at.astimezone(UTC) - tx.unit.context.time_offset
         replace_job(tx.unit, JobReplacement(KIND_PREFIX + command.name, key, data, at, after, tx.traceparent))
         if delay <= timedelta():
             tx.after_commit(tx.unit.context.get(JobQueue).wake)
@@ -90,13 +92,13 @@ def check_due_time(
     command: TimerCommand[Any], after: timedelta | None, at: datetime | None, now: datetime
 ) -> timedelta:
     """Return the delay of a new timer. Raises `ValueError` unless it has exactly one valid time."""
-    has_zone = isinstance(at, datetime) and at.utcoffset() is not None
-    is_valid = has_zone if after is None else at is None
-    if not is_valid:
-        raise ValueError(f"a timer for {command.name} needs either `after`, or `at` with a time zone")
-    if after is not None:
+    if after is not None and at is None:
         check_timedelta("after", after)
-    delay = at - now if at else after or timedelta()
+        delay = after
+    elif after is None and isinstance(at, datetime) and at.utcoffset() is not None:
+        delay = at - now
+    else:
+        raise ValueError(f"a timer for {command.name} needs either `after`, or `at` with a time zone")
     if abs(delay) > DELAY_MAX:
         raise ValueError(f"a timer for {command.name} must be due within 100 years, not in {delay}")
     return delay

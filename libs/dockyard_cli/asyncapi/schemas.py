@@ -107,10 +107,8 @@ def _describe_field(field: FieldDescriptor, schemas: dict[str, Schema]) -> Schem
         schema = {"type": "object", "additionalProperties": _describe_value(value, schemas)}
         type_name = f"map<{protobuf_type_name(key)}, {protobuf_type_name(value)}>"
     elif field.is_repeated:
-        schema, type_name = (
-            {"type": "array", "items": _describe_value(field, schemas)},
-            f"repeated {protobuf_type_name(field)}",
-        )
+        schema = {"type": "array", "items": _describe_value(field, schemas)}
+        type_name = f"repeated {protobuf_type_name(field)}"
     else:
         schema, type_name = _describe_value(field, schemas), protobuf_type_name(field)
     # Draft 7 ignores keywords next to a reference.

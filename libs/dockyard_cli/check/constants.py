@@ -16,7 +16,7 @@ import msgspec
 def describe_default(default: Any, factory: Any) -> tuple[Any, bool]:
     """Return a default as JSON values or `UNSET`, and whether it may differ between two loads of the same data.
 
-    Two calls of a factory prove nothing, as `date.today` shows. A date or UUID may have been computed at import.
+    A factory such as `date.today` varies even if two calls agree. A date or UUID may have been computed at import.
     """
     if _is_constant_factory(factory):
         return to_json(factory()), False

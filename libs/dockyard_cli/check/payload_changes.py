@@ -91,7 +91,8 @@ class _PayloadComparison:
     def _measure_similarity(self, old: Shape, new: Shape) -> tuple[int, int, bool]:
         """Rank by equal tags (fields with one allowed value), then by few differences, and then by the class name."""
         if old.type != "object":
-            return 0, -(old != new), _format_type(old) == _format_type(new)
+            differences = 0 if old == new else 1
+            return 0, -differences, _format_type(old) == _format_type(new)
         a, b = self._old_objects[old.name], self._new_objects[new.name]
         tags = sum(len(a[name].values) == 1 and a[name].values == b[name].values for name in a.keys() & b.keys())
         typed_a, typed_b = ({(name, shape.type) for name, shape in fields.items()} for fields in (a, b))
@@ -99,7 +100,11 @@ class _PayloadComparison:
 
     def _compare_contents(self, old: Shape, new: Shape, path: str) -> Iterator[PayloadChange]:
         for position, (old_item, new_item) in enumerate(zip(old.items, new.items, strict=True)):
-            index = {"tuple": str(position), "map": "" if position else "key"}.get(old.type, "")
+            index = ""
+            if old.type == "tuple":
+                index = str(position)
+            elif old.type == "map" and position == 0:
+                index = "key"
             yield from self.compare(old_item, new_item, f"{path}[{index}]")
         if old.type == "object" and (old.name, new.name) not in self._compared:
             self._compared.add((old.name, new.name))

@@ -146,7 +146,7 @@ class _TypeWalker:
         if scalar := next((scalar for scalar in SCALARS if issubclass(cls, scalar)), None):
             return self._describe_scalar(scalar)
         if issubclass(cls, Mapping):
-            return Shape("map", items=(*items, ANY, ANY)[:2])
+            return Shape("map", items=(*items, ANY, ANY)[:2])  # A missing key or value type is `any`.
         if issubclass(cls, Collection):
             return Shape("list", items=items or (ANY,), limits={"unique": True} if issubclass(cls, Set) else {})
         return Shape(cls.__name__, items=items)
@@ -300,7 +300,9 @@ def _split_qualifiers(hint: Any) -> tuple[list[Any], Any]:
     if origin not in (Required, NotRequired, ReadOnly, Annotated):
         return [], hint
     qualifiers, inner = _split_qualifiers(arguments[0])
-    return (qualifiers, Annotated[inner, *arguments[1:]]) if origin is Annotated else ([origin, *qualifiers], inner)
+    if origin is Annotated:
+        return qualifiers, Annotated[inner, *arguments[1:]]
+    return [origin, *qualifiers], inner
 
 
 def _get_model_fields(model: type[BaseModel]) -> Mapping[str, FieldInfo]:

@@ -72,7 +72,7 @@ def restart(
     system = platform.state.system
     assert system is not None
     system.check_service_names(which or ())
-    if excepted := {*(which or ())} & {*platform.state.excepted}:
+    if excepted := set(which or ()).intersection(platform.state.excepted):
         raise InvalidRequestError(f"you started {', '.join(sorted(excepted))} yourself, so restart it there")
     # Migrate first: the new code may need the new schema, and the old code is compatible with it.
     callers_first = [name for group in system.callers_first() for name in group if name in platform.database_urls]
@@ -99,8 +99,9 @@ def status(home: HomeOption, as_json: JsonOption = False) -> None:
         else get_local_status(platform, SystemClock())
     )
     print_result(snapshot, as_json, lambda: _status_table(snapshot, platform.home))
-    for problem in () if as_json else snapshot.problems:
-        print_stderr(problem)
+    if not as_json:
+        for problem in snapshot.problems:
+            print_stderr(problem)
     if snapshot.phase != "up" or snapshot.problems:
         raise typer.Exit(EXIT_FAILED)
 

@@ -120,10 +120,10 @@ def _wait_for_traces(home: Path, target_id: str) -> list[TraceTree]:
     traces: list[TraceTree] = []
 
     def is_complete() -> bool:
-        traces[:] = (
-            [load_trace(store, target_id)] if TRACE_ID_PATTERN.fullmatch(target_id) else find_traces(store, target_id)
-        )
-        traces[:] = [item for item in traces if item.rows]
+        nonlocal traces
+        is_trace_id = TRACE_ID_PATTERN.fullmatch(target_id)
+        found = [load_trace(store, target_id)] if is_trace_id else find_traces(store, target_id)
+        traces = [item for item in found if item.rows]
         quiet_ms = clock.unix_ms() - max((item.end_ns for item in traces), default=0) / 1e6
         return bool(traces) and quiet_ms >= QUIET_PERIOD_SECONDS * 1000
 

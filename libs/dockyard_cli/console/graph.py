@@ -49,11 +49,9 @@ class Edge:
     def path(self) -> str:
         """The SVG path between the two top edges. A longer one starts further left."""
         distance = min(abs(self.callee.x - self.caller.x) / COLUMN_WIDTH, 4)
-        start, end, top = (
-            self.caller.x + 56 - 12 * distance,
-            self.callee.x - 32,
-            self.height - LOWEST_LANE - LANE_HEIGHT * self.lane,
-        )
+        start = self.caller.x + 56 - 12 * distance
+        end = self.callee.x - 32
+        top = self.height - LOWEST_LANE - LANE_HEIGHT * self.lane
         bend = 8 if end > start else -8
         return f"M{start} {self.height}V{top + 8}q0 -8 {bend} -8H{end - bend}q{bend} 0 {bend} 8V{self.height - 1}"
 

@@ -126,7 +126,8 @@ class ServiceHealth:
         """The failed requests per second. A replica that is down counts none, so its callers' failures count too."""
         own = self.rates.errors if self.rates else 0.0
         at_callers = sum(replica.failed_calls.get(self.name, 0.0) for replica in self.others)
-        return own if self.ready == len(self.replicas) > 0 else max(own, at_callers)
+        are_all_ready = self.ready > 0 and self.ready == len(self.replicas)
+        return own if are_all_ready else max(own, at_callers)
 
     @property
     def lagging(self) -> dict[str, float]:
@@ -267,8 +268,9 @@ def count_traffic(samples: Iterable[Sample]) -> Traffic:
 
 def compute_rates(before: tuple[float, Traffic], after: tuple[float, Traffic]) -> Traffic | None:
     """Return the rates between two pairs of time and counts, or None if the process has restarted in between."""
-    changes = [new - old for old, new in zip(before[1], after[1], strict=True)]
-    return Traffic(*(change / (after[0] - before[0]) for change in changes)) if min(changes) >= 0 else None
+    (start, old_counts), (end, new_counts) = before, after
+    changes = [new - old for old, new in zip(old_counts, new_counts, strict=True)]
+    return Traffic(*(change / (end - start) for change in changes)) if min(changes) >= 0 else None
 
 
 def _to_health(name: str, phase: str, rates: Traffic | None, samples: Sequence[Sample]) -> ReplicaHealth:
@@ -302,4 +304,5 @@ def _add(parts: Iterable[Traffic]) -> Traffic:
 
 
 def _highest(mappings: Iterable[Mapping[str, float]]) -> dict[str, float]:
+    """Return the highest value of each key. It sorts last, and so replaces the others."""
     return dict(sorted(item for mapping in mappings for item in mapping.items()))

@@ -139,11 +139,12 @@ async def review(page: ConsoleRequest, selection: Annotated[Selection, Form()]) 
 async def apply(page: ConsoleRequest, confirmation: Annotated[Confirmation, Form()]) -> Response:
     action = confirmation.get_action()
     body: dict[str, Any] = {"justification": confirmation.justification}
-    body |= {"evidence": confirmation.evidence} if action.evidence else {}
-    body |= {"force": confirmation.force} if action.can_force else {}
-    body |= (
-        {"step": confirmation.step, "signal": parse_object(confirmation.signal, "signal")} if action.has_signal else {}
-    )
+    if action.evidence:
+        body["evidence"] = confirmation.evidence
+    if action.can_force:
+        body["force"] = confirmation.force
+    if action.has_signal:
+        body |= {"step": confirmation.step, "signal": parse_object(confirmation.signal, "signal")}
     if action.has_result and confirmation.result:
         if len(confirmation.targets) > 1:
             raise InvalidRequestError("a result belongs to one call: select only that one")

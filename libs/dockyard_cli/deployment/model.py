@@ -241,10 +241,9 @@ class Deployment:
         if hosts is None:
             hosts = [f"*.{self.name}{domain}" for domain in ("", ".svc", ".svc.cluster.local")]
             hosts += self.public_hosts(service)
-        urls = {
-            peer.name: (production and peer.deploy.simulates) or f"http://{peer.host_name}:{peer.http_port}"
-            for peer in service.http_peers
-        }
+        urls = {peer.name: f"http://{peer.host_name}:{peer.http_port}" for peer in service.http_peers}
+        if production:
+            urls |= {peer.name: peer.deploy.simulates for peer in service.http_peers if peer.deploy.simulates}
         shutdown = service.spec.to_environ(SHUTDOWN_SETTINGS)
         environ = service.environ([service.host, f"{service.host}-admin", *hosts], urls, service.secrets)
         return environ | {name: value for name, value in shutdown.items() if name not in environ}

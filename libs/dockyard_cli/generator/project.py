@@ -40,7 +40,7 @@ def create_project(directory: Path, framework: Framework, *, samples: bool = Tru
 
 
 def _write_project(root: Path, name: str, framework: Framework, *, samples: bool) -> None:
-    python_version = "{}.{}".format(*sys.version_info)
+    python_version = f"{sys.version_info.major}.{sys.version_info.minor}"
     values = {"name": name, "framework": framework, "python_version": python_version, "samples": samples}
     # The directory `empty` has a test too, because pytest and mypy fail in a project without one.
     for directory in ("project", "sample" if samples else "empty"):

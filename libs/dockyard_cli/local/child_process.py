@@ -120,7 +120,7 @@ def start_child(spec: ChildProcessSpec) -> subprocess.Popen[bytes]:
 
 def _run_forked(spec: ChildProcessSpec, prepare: Callable[[], None]) -> None:
     prepare()
-    run_module_and_exit(spec.argv[3:], spec.environ)
+    run_module_and_exit(spec.argv[3:], spec.environ)  # Without `python -P -m`.
 
 
 def _open_log(log: Path) -> BinaryIO:

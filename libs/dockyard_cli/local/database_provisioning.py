@@ -15,7 +15,7 @@ from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.state import DatabaseUrls
 
-VERSION_MIN = 140_000
+MAJOR_VERSION_MIN = 14
 # Connection errors that mean that the database or its role is not set up yet.
 NOT_PROVISIONED_ERRORS = (
     asyncpg.InvalidCatalogNameError,
@@ -116,7 +116,7 @@ async def provision_databases(
 async def _provision(admin_url: str, spec: DatabaseSpec, hint: str) -> DatabaseUrls:
     """Create what a service's database lacks, and return those of its URLs that work."""
     urls = DatabaseUrls("")
-    # A login must not be the test: after one has failed, PgBouncer refuses that role for 15 seconds.
+    # Check that the role exists first: after a failed login, PgBouncer refuses that role for 15 seconds.
     async with admin_connection(admin_url, hint) as connection:
         exists = await connection.fetchval(HAS_ROLE_AND_DATABASE, spec.name)
     if exists:
@@ -125,7 +125,7 @@ async def _provision(admin_url: str, spec: DatabaseSpec, hint: str) -> DatabaseU
     if urls.service and (urls.owner or not spec.owner_password):
         return urls
     async with admin_connection(admin_url, hint) as connection:
-        if connection.get_server_version().major * 10_000 < VERSION_MIN:
+        if connection.get_server_version().major < MAJOR_VERSION_MIN:
             raise HostEnvironmentError(f"{_describe_server(admin_url)} is too old: use PostgreSQL 14 or newer")
         if not await _create_role(connection, spec.name, spec.password):
             if urls.service:

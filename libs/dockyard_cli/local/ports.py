@@ -88,9 +88,11 @@ def free_port() -> int:
 
     Recently returned ports are skipped, because their server may not be listening yet or may be restarting.
     """
-    port = next(port for port in iter(_random_port, None) if port not in _recent_ports and is_free(port))
-    _recent_ports.append(port)
-    return port
+    while True:
+        port = _random_port()
+        if port not in _recent_ports and is_free(port):
+            _recent_ports.append(port)
+            return port
 
 
 def _random_port() -> int:

@@ -25,14 +25,6 @@ from dockyard_cli.local.processes import resource_usage
 from dockyard_cli.local.state import RecordedPlatformState, RecordedProcessState
 from dockyard_cli.remote_deployment import RemoteDeployment
 
-# In the order of the fields of `ReplicaLeaseMetrics`.
-LEASE_METRICS = (
-    names.METRIC_FENCING_TOKEN,
-    names.METRIC_LEASE_REMAINING_SECONDS,
-    names.METRIC_CLUSTER_MEMBERS,
-    names.METRIC_SAGAS_RUNNING,
-    names.METRIC_SAGA_WRITES_FENCED,
-)
 # Even a busy service normally responds within a second.
 REQUEST_TIMEOUT_SECONDS = 5.0
 # With less free space, the disk is reported as full.
@@ -91,14 +83,24 @@ def parse_health(metrics: str) -> ServiceHealthMetrics:
     def by_label(metric: str, label: str) -> dict[str, float]:
         return {sample.labels[label]: sample.value for sample in samples.get(metric, ())}
 
+    def total(metric: str) -> float:
+        return sum(sample.value for sample in samples.get(metric, ()))
+
     parked, breakers = by_label(names.METRIC_PARKED_ITEMS, "component"), by_label(names.METRIC_BREAKER_OPEN, "peer")
-    token, seconds, *counts = (sum(sample.value for sample in samples.get(name, ())) for name in LEASE_METRICS)
+    lease = None
+    if token := total(names.METRIC_FENCING_TOKEN):  # 0 if the replica holds no lease.
+        lease = ReplicaLeaseMetrics(
+            token=int(token),
+            remaining_seconds=round(total(names.METRIC_LEASE_REMAINING_SECONDS), 2),
+            members=int(total(names.METRIC_CLUSTER_MEMBERS)),
+            sagas=int(total(names.METRIC_SAGAS_RUNNING)),
+            writes_fenced=int(total(names.METRIC_SAGA_WRITES_FENCED)),
+        )
     return ServiceHealthMetrics(
         by_label(names.METRIC_LAG_SECONDS, "component"),
         {component: int(count) for component, count in parked.items() if count},
         {peer: "open" if is_open else "closed" for peer, is_open in breakers.items()},
-        # A token of 0 means that the replica holds no lease.
-        ReplicaLeaseMetrics(int(token), round(seconds, 2), *map(int, counts)) if token else None,
+        lease,
     )
 
 
@@ -203,9 +205,12 @@ def get_deployment_status(path: Path, deployment: RemoteDeployment) -> PlatformS
         _unmanaged_status(name, tuple(filter(None, (address.http_port, address.grpc_port))), health[name])
         for name, address in sorted(deployment.services.items())
     )
+    phase = "up"
+    if not all(health.values()):
+        phase = "partly up" if any(health.values()) else "down"
     return PlatformStatusReport(
         home=str(path),
-        phase="up" if all(health.values()) else "partly up" if any(health.values()) else "down",
+        phase=phase,
         port_offset=0,
         supervisor_pid=None,
         servers={},

@@ -45,10 +45,8 @@ def check_g5_stock_conservation(records: AuditRecords, index: TransactionIndex) 
     for product in records.products:
         quantities = (product.on_hand, product.reserved, product.sold)
         if sum(quantities) != product.received or min(quantities) < 0:
-            message = (
-                f"{quantities[0]} on hand + {quantities[1]} reserved + {quantities[2]} sold, "
-                f"{product.received} received"
-            )
+            message = f"{product.on_hand} on hand + {product.reserved} reserved + {product.sold} sold, "
+            message += f"{product.received} received"
             yield GuaranteeViolation("G5", "stock-lost", (product.sku,), message)
         if product.sold != deducted[product.sku]:
             message = f"{product.sold} sold, but {deducted[product.sku]} deducted"

@@ -118,9 +118,8 @@ def check_g2_no_duplicate_effects(records: AuditRecords, index: TransactionIndex
             yield GuaranteeViolation("G2", "shipped-twice", ids, f"{len(shipments)} shipments")
     for charge in records.charges:
         if not 0 <= charge.refunded_minor <= charge.captured_minor:
-            refunded, captured = (
-                Money(amount, charge.currency) for amount in (charge.refunded_minor, charge.captured_minor)
-            )
+            refunded = Money(charge.refunded_minor, charge.currency)
+            captured = Money(charge.captured_minor, charge.currency)
             message = f"refunded {refunded} of {captured}"
             yield GuaranteeViolation("G2", "refunded-too-much", (charge.charge_id,), message)
 
@@ -146,10 +145,8 @@ def _check_charged(order: OrderRecord, index: TransactionIndex) -> Iterator[Guar
             "G3", "not-paid-once", (order.order_id,), f"{len(unrefunded)} unrefunded charges, expected 1"
         )
     elif (unrefunded[0].amount_minor, unrefunded[0].currency) != (order.total_minor, order.currency):
-        charged, total = (
-            Money(unrefunded[0].amount_minor, unrefunded[0].currency),
-            Money(order.total_minor, order.currency),
-        )
+        charged = Money(unrefunded[0].amount_minor, unrefunded[0].currency)
+        total = Money(order.total_minor, order.currency)
         message = f"charged {charged}, total is {total}"
         yield GuaranteeViolation("G3", "wrong-amount", (order.order_id, unrefunded[0].charge_id), message)
 

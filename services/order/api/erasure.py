@@ -122,9 +122,13 @@ async def _load_erasure(erasure_id: str) -> ErasureOut:
         if row is None or not may_access(row[0].customer_id, CUSTOMERS):
             raise NotFoundError(f"erasure {erasure_id} not found")
         erasure, is_unfinished = row
-        status = "completed" if erasure.completed_at else "in-progress" if is_unfinished else "failed"
         orders = select(OrderRow.order_id).filter_by(customer_id=erasure.customer_id)
-        covered = orders.where(OrderRow.placed_at <= erasure.completed_at) if erasure.completed_at else orders
+        if erasure.completed_at:
+            status = "completed"
+            covered = orders.where(OrderRow.placed_at <= erasure.completed_at)
+        else:
+            status = "in-progress" if is_unfinished else "failed"
+            covered = orders
         order_count = await session.scalar(covered.with_only_columns(func.count(OrderRow.order_id)))
         open_orders = orders.where(IS_OPEN)
         open_ids = await session.scalars(open_orders.limit(OPEN_ORDERS_SHOWN_MAX)) if status == "in-progress" else ()

@@ -57,7 +57,7 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     order_id = service.context.ids.new(ORDER_ID_PREFIX)
     new = NewOrder(order_id, request, card_encryptor().encrypt(card_token, order_id))
     result = await _admit_and_store(new, key, fingerprint=(request, card_token))
-    order = await _wait_for_outcome(result, lambda order: not (order.is_in_progress and wait_seconds), deadline)
+    order = await _wait_for_outcome(result, lambda order: not order.is_in_progress or not wait_seconds, deadline)
     return Placement(order, result.replayed)
 
 

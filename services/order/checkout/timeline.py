@@ -67,7 +67,7 @@ def _describe(event: object) -> str:
             | domain.CheckoutAborted(code=code, message=message)
             | domain.CancelRejected(code=code, message=message)
         ):
-            # The message never stands alone, because a customer may see only what precedes it.
+            # The code comes first, because `order.read.redaction` may remove the message for a customer.
             return f"{format_error(code)}: {message}" if message else format_error(code)
         case domain.CancelRequested(reason=reason) | domain.OrderCancelled(reason=reason):
             return reason
@@ -82,7 +82,8 @@ def _event_entries(events: Sequence[RecordedEvent], *, is_choreographed: bool) -
     is_published = is_choreographed
     for event in events:
         entry = TimelineEntry(event.recorded_at, "order", event.type, detail=_describe(event.data))
-        is_published &= not isinstance(event.data, domain.OrderConfirmed | domain.OrderRejected | domain.OrderCancelled)
+        if isinstance(event.data, domain.OrderConfirmed | domain.OrderRejected | domain.OrderCancelled):
+            is_published = False  # The checkout has ended.
         if not is_published or isinstance(event.data, domain.PaymentConfirmationRequested):
             yield entry
         elif isinstance(event.data, domain.CancelRequested):

@@ -120,13 +120,14 @@ class Customer:
         A cancellation is never refused, so it can exceed the limit. Its window then starts when an earlier one ends.
         """
         failed_max, expiries = service.settings.failed_orders_per_hour_max, self.failure_expiries
-        insort(expiries, window + (max(at, expiries[-failed_max]) if len(expiries) >= failed_max else at))
+        starts_at = max(at, expiries[-failed_max]) if len(expiries) >= failed_max else at
+        insort(expiries, starts_at + window)
 
 
 async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None:
     """Lock customers until the transaction ends, with one statement for all that it has not locked yet."""
     locked = _get_locked(tx)
-    if missing := [*{*customer_ids} - locked.keys()]:
+    if missing := list(set(customer_ids) - locked.keys()):
         for row in await tx.connection.execute(LOCK_CUSTOMERS, {"customer_ids": missing}):
             if (key := row["customer_id"]) not in locked:
                 locked[key] = Customer(key, row["erasure_id"], failure_expiries=row["failure_expiries"])

@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterable, Sequence
 
 from sqlalchemy import select, union_all
 from sqlalchemy.dialects.postgresql import insert
-from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import InDoubtError, ServiceContext, Transaction, UnavailableError
+from dockyard.db import Connection
 from order.models import Product
 from order.service import service
 from shop.events.v1.events_pb2 import ProductListed
@@ -38,11 +38,11 @@ async def get_prices(tx: Transaction, skus: Iterable[str]) -> dict[str, Money]:
 
 @service.subscribe_batch(CATALOGUE, ProductListed)
 async def on_products_listed(batch: Sequence[tuple[Transaction, ProductListed]]) -> None:
-    tx, _ = batch[0]  # The events of a batch share one session.
-    await upsert_products(tx.session, [product for _, product in batch])
+    for tx, product in batch:
+        tx.defer(upsert_products, product)
 
 
-async def upsert_products(session: AsyncSession, products: Iterable[ProductListed | inventory_pb2.Product]) -> None:
+async def upsert_products(connection: Connection, products: Iterable[ProductListed | inventory_pb2.Product]) -> None:
     """Store products, keeping the newest revision of each, so that updates may come from any source in any order."""
     rows = [
         {
@@ -62,7 +62,7 @@ async def upsert_products(session: AsyncSession, products: Iterable[ProductListe
             set_={name: new[name] for name in rows[0] if name != "sku"},
             where=Product.revision < new.revision,
         )
-        await session.execute(upsert, rows)
+        await connection.session.execute(upsert, rows)
 
 
 class ReadThroughCatalogue:
@@ -110,7 +110,7 @@ class ReadThroughCatalogue:
         request = inventory_pb2.ListProductsRequest(skus=sorted(set().union(*skus_per_order)))
         products = (await self._inventory.read(self._stub.ListProducts, request, INVENTORY_TIMEOUT_SECONDS)).products
         async with service.transaction() as tx:
-            await upsert_products(tx.session, products)
+            await upsert_products(tx.connection, products)
         self._add_to_cache([product.sku for product in products])
         return self._filter_missing(skus_per_order)
 

@@ -32,6 +32,7 @@ from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.telemetry import metrics
+from dockyard.timeouts import FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from lab.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
@@ -271,8 +272,8 @@ async def test_streams_are_balanced_across_replicas(hotels: EchoParticipant, mon
 
 async def test_keepalive_detects_an_unresponsive_participant(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "PEER_KEEPALIVE_MS", 100)
-    monkeypatch.setattr(server, "PEER_KEEPALIVE_TIMEOUT_MS", 100)
-    async with unresponsive_grpc_server() as (port, _), create_channel(f"127.0.0.1:{port}") as peer:
+    timeouts = FixedTimeouts(client_ping_seconds=0.1)
+    async with unresponsive_grpc_server() as (port, _), create_channel(f"127.0.0.1:{port}", timeouts=timeouts) as peer:
         assert type(await result_or_error(send_commands(make_multiplexer(peer), "a"))) is StreamLostError
 
 

@@ -42,6 +42,7 @@ from dockyard.network.sockets import (
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import current_traceparent, save_context
+from dockyard.timeouts import FixedTimeouts
 from lab.drill.fault_proxy import FaultProxy
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
@@ -256,16 +257,17 @@ async def test_a_new_channel_does_not_inherit_the_backoff_of_another(inventory: 
     await restarted.stop(0)
 
 
-async def test_a_handshake_may_take_longer_than_the_reconnect_backoff(
-    inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(grpc_client, "CONNECT_TIMEOUT_MS", int(WAIT_TIMEOUT_SECONDS * 1000))
+async def test_a_handshake_may_take_longer_than_the_reconnect_backoff(inventory: FakeInventoryServicer) -> None:
+    timeouts = FixedTimeouts(connect_seconds=WAIT_TIMEOUT_SECONDS)
     async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
         proxy = FaultProxy(("127.0.0.1", int(address.rpartition(":")[2])))
         await proxy.open()
         await proxy.freeze()
         try:
-            async with create_channel(f"127.0.0.1:{proxy.port}") as peer, asyncio.TaskGroup() as group:
+            async with (
+                create_channel(f"127.0.0.1:{proxy.port}", timeouts=timeouts) as peer,
+                asyncio.TaskGroup() as group,
+            ):
                 call = group.create_task(fetch_product(peer, "lamp", seconds=WAIT_TIMEOUT_SECONDS))
                 await asyncio.wait([call], timeout=2 * grpc_client.RECONNECT_BACKOFF_MS_MAX / 1000)
                 assert not call.done()
@@ -319,8 +321,11 @@ async def wait_until_served_by(expected: FakeInventoryServicer, peer: grpc.aio.C
 
 async def test_keepalive_detects_an_unresponsive_server(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "PEER_KEEPALIVE_MS", 100)
-    monkeypatch.setattr(server, "PEER_KEEPALIVE_TIMEOUT_MS", 100)
-    async with unresponsive_grpc_server() as (port, connections), create_channel(f"127.0.0.1:{port}") as peer:
+    timeouts = FixedTimeouts(client_ping_seconds=0.1)
+    async with (
+        unresponsive_grpc_server() as (port, connections),
+        create_channel(f"127.0.0.1:{port}", timeouts=timeouts) as peer,
+    ):
         with pytest.raises(InDoubtError) as raised:
             await fetch_product(peer, "lamp", seconds=30)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
@@ -332,12 +337,12 @@ async def test_an_idle_channel_detects_a_frozen_server(
     inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "PEER_KEEPALIVE_MS", 100)
-    monkeypatch.setattr(server, "PEER_KEEPALIVE_TIMEOUT_MS", 1000)
+    timeouts = FixedTimeouts(client_ping_seconds=1)
     async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
         proxy = FaultProxy(("127.0.0.1", int(address.rpartition(":")[2])))
         await proxy.open()
         try:
-            async with create_channel(f"127.0.0.1:{proxy.port}") as peer:
+            async with create_channel(f"127.0.0.1:{proxy.port}", timeouts=timeouts) as peer:
                 client = GrpcServiceClient("inventory", peer)
                 assert await client.is_responding(WAIT_TIMEOUT_SECONDS)
                 await proxy.freeze()

@@ -16,12 +16,12 @@ from grpc_health.v1 import health_pb2
 from dockyard import Caller
 from dockyard.clock import SystemClock
 from dockyard.errors import UnauthenticatedError
-from dockyard.grpc import server as grpc_server
 from dockyard.grpc.server import BATCH_REQUEST_BYTES_MAX, create_server
 from dockyard.http.app import create_app
 from dockyard.network.sockets import GrpcServerConnectionOptions
 from dockyard.participant import servicer
 from dockyard.request.memory_budget import MIB
+from dockyard.timeouts import FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_grpc, serve_http
 from tests.integration.edge.test_command_streams import command
@@ -68,10 +68,10 @@ async def in_thread(attack: AbstractContextManager[Any]) -> AsyncIterator[Any]:
 
 
 @pytest.fixture
-async def served(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[int, grpc.aio.Channel]]:
+async def served() -> AsyncIterator[tuple[int, grpc.aio.Channel]]:
     # Otherwise the deadline would also end the calls.
-    monkeypatch.setattr(grpc_server, "FIRST_MESSAGE_TIMEOUT_SECONDS", 3600)
-    options = GrpcServerConnectionOptions(memory_bytes=MEMORY_BYTES)
+    timeouts = FixedTimeouts(first_message_seconds=3600)
+    options = GrpcServerConnectionOptions(timeouts=timeouts, memory_bytes=MEMORY_BYTES)
     async with serve_grpc(SERVICE, add_servicers, options, authorise) as (address, channel):
         yield int(address.rpartition(":")[2]), channel
 
@@ -94,11 +94,10 @@ def padding_request(size: int) -> bytes:
 
 @pytest.mark.parametrize("method", ["Pad", "Echo"])
 @pytest.mark.parametrize(("metadata", "code"), [((), "UNAUTHENTICATED"), (ADA, "UNAVAILABLE")])
-async def test_a_call_without_a_message_is_refused_or_times_out(
-    method: str, metadata: Any, code: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(grpc_server, "FIRST_MESSAGE_TIMEOUT_SECONDS", 0.05 if metadata else 3600)
-    async with serve_grpc(SERVICE, add_servicers, authorise=authorise) as (_, channel):
+async def test_a_call_without_a_message_is_refused_or_times_out(method: str, metadata: Any, code: str) -> None:
+    timeouts = FixedTimeouts(first_message_seconds=0.05 if metadata else 3600)
+    options = GrpcServerConnectionOptions(timeouts=timeouts)
+    async with serve_grpc(SERVICE, add_servicers, options, authorise) as (_, channel):
         call: Any = channel.stream_stream(f"/test.Memory/{method}")(metadata=metadata, timeout=WAIT_TIMEOUT_SECONDS)
         assert (await call.code()).name == code
 

@@ -1,7 +1,7 @@
 """Tests of how invocations share connections and wait for their turn, while others are slow, blocked or cancelled."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 from sqlalchemy import text
@@ -94,7 +94,7 @@ async def test_an_invocation_fails_when_it_has_waited_too_long_for_its_turn(
         for command in running:
             group.create_task(command(Rooms(), key=None))
         await gate.until_reached(len(running))
-        monkeypatch.setattr(executor, "QUEUE_SECONDS_MAX", 0.05)
+        monkeypatch.setattr(type(service.settings), "timeouts", replace(service.settings.timeouts, queue_seconds=0.05))
         outcomes = await together(running[-1](Rooms("late"), key=None))
         gate.opened.set()
 

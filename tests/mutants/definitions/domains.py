@@ -31,7 +31,7 @@ MUTANTS = (
     Mutant(
         "a charge has the time of its first attempt",
         "libs/dockyard/admin/audit_trail.py",
-        "(self.result and self.result.finished_at) or self.claimed_at",
+        "finished_at or self.claimed_at",
         "self.claimed_at",
         (
             "tests/integration/coordination/test_contract.py::test_coordination_mode_satisfies_the_contract[provider_response_lost-orchestrated]",

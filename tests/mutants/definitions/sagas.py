@@ -104,7 +104,7 @@ MUTANTS = (
     Mutant(
         "undo: a cancellation fails after it has undone an item",
         "libs/dockyard/saga/selection.py",
-        "StepKind.RETRIABLE if index else step.kind",
+        "step.kind if index == 0 else StepKind.RETRIABLE",
         "step.kind",
         (f"{LATER_SAGAS}::test_cancellation_can_fail_only_until_it_has_undone_an_item",),
     ),

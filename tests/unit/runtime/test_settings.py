@@ -92,3 +92,13 @@ def test_peer_secrets_come_from_a_file_and_are_never_shown(tmp_path: Path, monke
         with pytest.raises(InvalidSettingsError, match="LAMP_PEER_SECRETS") as raised:
             load_settings(SampleServiceSettings)
         assert "hunter2" not in str(raised.value)
+
+
+def test_breakpoint_time_extends_the_timeouts_of_a_copy_only_once() -> None:
+    required = {"database_url": "postgresql://db/hotels", "http_port": 1, "admin_http_port": 2}
+    settings = load_settings(ServiceSettings, {**required, "auth_development_key": "key", "breakpoint_seconds": 600})
+    timeouts = settings.timeouts
+
+    assert (timeouts.command_batch_seconds, timeouts.hold_seconds, timeouts.lease_seconds) == (610, 660, 1204)
+    assert load_settings(ServiceSettings, settings.model_dump()).timeouts == timeouts
+    assert settings.model_copy(update={"breakpoint_seconds": 0}).timeouts.hold_seconds == 60

@@ -46,7 +46,7 @@ RESERVATION = {"price": 240, "rooms": [11, 12], "refundable": False}
 class FakeParticipantServer:
     """A fake gRPC service that records and can block batches of saga commands, with a real client connected to it."""
 
-    def __init__(self, response: participant_pb2.Result = SUCCESS, breakpoint_seconds: float = 0.0) -> None:
+    def __init__(self, response: participant_pb2.Result = SUCCESS) -> None:
         self.calls: list[list[Any]] = []
         self.gate = asyncio.Event()
         self.gate.set()
@@ -57,7 +57,7 @@ class FakeParticipantServer:
         self.timeouts: list[float] = []
         self.clock = ManualClock()
         self.participant = RemoteParticipant(
-            "trips", CommandBatcher(CallPolicy("hotels", self.clock), self._call, self.clock, breakpoint_seconds)
+            "trips", CommandBatcher(CallPolicy("hotels", self.clock), self._call, self.clock, timeout_seconds_max=10.0)
         )
 
     async def _call(self, commands: Sequence[Any], timeout_seconds: float) -> Sequence[Any]:
@@ -194,11 +194,10 @@ async def test_batch_uses_the_longest_deadline_and_commands_keep_their_own() -> 
     assert [item.time_left_ms for item in server.calls[0]] == [1000, 4000, 2000]
 
 
-@pytest.mark.parametrize(("breakpoint_seconds", "expected"), [(0.0, 10.0), (600.0, 610.0)])
-async def test_call_timeout_has_an_upper_limit(breakpoint_seconds: float, expected: float) -> None:
-    server = FakeParticipantServer(breakpoint_seconds=breakpoint_seconds)
+async def test_call_timeout_has_an_upper_limit() -> None:
+    server = FakeParticipantServer()
     await server.execute("do immediate", "t1", 1000.0)
-    assert server.timeouts == [expected]
+    assert server.timeouts == [10.0]
 
 
 async def test_command_that_expires_in_the_queue_is_not_sent() -> None:

@@ -115,7 +115,7 @@ async def test_failed_request_function_parks_a_saga_that_cannot_compensate(
 async def attempt(activity: Activity, participant: FakeParticipant) -> object:
     saga = SagaPlan("checkout", (Step("confirm", activity, kind=StepKind.PIVOT),))
     async with running_scheduler() as harness:
-        invoker = StepInvoker({LOCAL: participant, "shop": participant}, harness.clock, 0)
+        invoker = StepInvoker({LOCAL: participant, "shop": participant}, harness.clock)
         return await invoker.attempt(harness.instance("o1"), saga, SagaState(), DoStepInstruction("confirm", 1, 0))
 
 

@@ -355,7 +355,7 @@ async def record_failure(connection: Connection, key: BarrierKey, error: Excepti
 
 def _to_pending_answers(rows: Rows) -> dict[BarrierKey, PendingAnswer | None]:
     return {
-        BarrierKey(transaction_id, step, Operation(operation)): since and PendingAnswer(since, message)
+        BarrierKey(transaction_id, step, Operation(operation)): PendingAnswer(since, message) if since else None
         for transaction_id, step, operation, since, message in rows
     }
 
@@ -370,7 +370,7 @@ def _call_columns(calls: Collection[UnfinishedCall]) -> dict[str, list[Any]]:
         "coordinators": [command.coordinator for command in commands],
         "timeouts_ms": [command.hold_timeout_ms for command in commands],
         "fingerprints": [command.claim_request.fingerprint.stored for command in commands],
-        "kinds": [call.kind and call.kind.value for call in calls],
+        "kinds": [call.kind.value if call.kind else None for call in calls],
         "arguments": [call.argument for call in calls],
     }
 
@@ -393,4 +393,4 @@ def to_call(action: Action[Any, Any], row: Any) -> UnfinishedCall:
     )
     # Another release may give the same request another fingerprint.
     command.claim_request = replace(command.claim_request, fingerprint=Fingerprint(fingerprint))
-    return UnfinishedCall(command, kind and CallKind(kind), argument, *progress)
+    return UnfinishedCall(command, CallKind(kind) if kind else None, argument, *progress)

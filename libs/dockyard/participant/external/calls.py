@@ -133,7 +133,7 @@ class ExternalExecutor:
         can_log: Callable[[StoredResult], bool],
         record: Callable[[], Awaitable[object]],
     ) -> StoredResult:
-        """Attempt a call whose intent is a saga's log. Unless that can take the answer, `record` the call first.
+        """Make a saga's call that has no row yet. If it fails, or `can_log` refuses its answer, `record` adds one.
 
         Raises:
             NotProcessedError: If the attempt has had no effect, and has left no record. `run` has the other errors.

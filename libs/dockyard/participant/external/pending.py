@@ -80,7 +80,8 @@ def check_pending(functions: DeclaredFunctions, call: UnfinishedCall, answer: Pe
     ):
         problem = f"the reference and details must be strings without NUL, of at most {DETAILS_LENGTH_MAX} characters"
     elif functions.lacks_poll or lacks_reference:
-        error_class, decorator = NotRepeatableError, functions.decorator_name(CallKind.POLL)
+        error_class = NotRepeatableError
+        decorator = functions.decorator_name(CallKind.POLL)
         problem = f"cannot be polled: pass the outside system's id as `reference`, and read its state in {decorator}"
     else:
         return
@@ -125,8 +126,9 @@ def declare_wakes(context: FrameworkContext) -> None:
     """Declare the jobs that tell a coordinator that a pending or failed call has its result."""
 
     async def send(job: Job) -> None:
+        transaction_id, _, _ = job.key.partition(" ")
         try:
-            await context.get(CoordinatorDirectory).get(job.attributes["coordinator"]).wake(job.key.split()[:1])
+            await context.get(CoordinatorDirectory).get(job.attributes["coordinator"]).wake([transaction_id])
         except DockyardError:
             # At a pending action's deadline the coordinator repeats its command without being asked.
             if job.failing_seconds < job.attributes["seconds"]:

@@ -40,8 +40,8 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
         if call.has_saga and is_in_flight and may_be_dropped:
             return settings.recovery_interval_seconds  # The attempt may turn out to have had no effect.
         if call.has_saga and call.is_unprocessed:
-            # Only its saga may attempt it, which may have decided to compensate. If the step has no compensation, a
-            # saga that gives up does not say so.
+            # Leave the retry to the saga, which may have decided to compensate. A saga that gives up a step without a
+            # compensation sends no command, so drop the call once it is old enough.
             if call.failure_age_seconds > OUTAGE_SECONDS_MAX:
                 await executor.drop(call.command)
             return BLOCKED_CHECK_SECONDS
