@@ -17,7 +17,7 @@ class FixedTimeouts:
             any call's timeout.
         command_batch_seconds: The upper limit for a call with a batch of commands. Only a command that is reported as
             pending is awaited until its own deadline.
-        queue_seconds: For a new invocation of a handler to begin.
+        queue_seconds: For a handler's invocation, or its repeat after a conflict, to begin.
         abort_seconds: For aborting a saga whose hold has expired. It is less than a participant waits for the
             response, so that one slow abort does not withhold the other outcomes.
         database_margin_seconds: How much longer than a statement's timeout the client waits for the response.

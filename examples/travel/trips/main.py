@@ -23,7 +23,7 @@ from dockyard import (
     rate_limit,
 )
 from dockyard.http import ResponseBody, parse_prefer_wait
-from trips.business import BusinessTripRequest, Decision, approval, business_booking
+from trips.business_saga import BusinessTripRequest, Decision, approval, business_booking
 from trips.domain import Booked, Rejected, Requested, Trip
 from trips.models import Base, TripRow
 from trips.saga import Name, TripRequest, booking, tcc_booking

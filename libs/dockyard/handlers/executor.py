@@ -52,9 +52,7 @@ TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[Out
 
 GROUP_SIZE_MAX = 128
 QUEUE_SIZE_MAX = 4096
-# How long an invocation may wait for its turn before it fails with a retryable error.
-QUEUE_SECONDS_MAX = 5.0
-# The code of that error, unless the invocation has waited for a locked row.
+# The error code of an invocation that has waited too long for its turn, unless it has waited for a locked row.
 QUEUE_TIMEOUT = "queue-timeout"
 # The least time for which an invocation waits for another turn, after its group has failed or it has met a locked row.
 REQUEUE_SECONDS_MIN = 0.1
@@ -136,7 +134,7 @@ class _Ticket(Generic[ItemT]):
         self.is_queued, self.expires_at = True, min(until, self.deadline_at)
         self.timeout.reschedule(asyncio.get_running_loop().time() + self.expires_at - MONOTONIC())
 
-    def queue_after(self, conflict: VersionConflictError) -> None:
+    def queue_after(self, conflict: VersionConflictError, wait_seconds: float) -> None:
         """Wait for a turn to repeat the transaction. Raises `RuntimeError` if that conflicts with itself."""
         is_identical = self.conflict and conflict.read_hash and conflict.read_hash == self.conflict.read_hash
         self.identical_conflicts = self.identical_conflicts + 1 if is_identical else 0
@@ -146,7 +144,7 @@ class _Ticket(Generic[ItemT]):
                 " refresh the object first, or read it with `with_for_update`"
             ) from conflict
         self.conflict = conflict
-        self.queue(min(MONOTONIC() + QUEUE_SECONDS_MAX, self.respond_by))
+        self.queue(min(MONOTONIC() + wait_seconds, self.respond_by))
 
     def begin(self) -> bool:
         """End the wait, unless it has timed out or the caller has gone. Return whether the invocation has begun."""
@@ -293,7 +291,7 @@ class Executor(Generic[ItemT, OutcomeT]):
                             ticket.queue(max(now + wait_seconds, MONOTONIC() + REQUEUE_SECONDS_MIN))
                         except VersionConflictError as error:
                             locked_row = error.row or ticket
-                            ticket.queue_after(error)
+                            ticket.queue_after(error, wait_seconds)
                         return await self._run_in_turn(ticket, locked_row)
         except TimeoutError:
             if not ticket.timeout.expired():
@@ -332,7 +330,7 @@ class Executor(Generic[ItemT, OutcomeT]):
                 async with self._shares.row_waiters:
                     return await self._run(ticket, wait_for_locks=True)
             except VersionConflictError as error:
-                ticket.queue_after(error)
+                ticket.queue_after(error, self._context.settings.timeouts.queue_seconds)
                 raise
             finally:
                 self._row_waiter_count -= 1

@@ -188,7 +188,7 @@ async def test_a_loser_that_waits_too_long_for_another_still_gets_a_conflict(
         await rows(url, USE_CARD)
 
     async with (
-        run_service(service, url, **LONG_TIMEOUTS) as running,
+        run_service(service, url) as running,
         running.context.database.engine.begin() as other_loser,
     ):
         await other_loser.execute(executor.LOCK_REPEATS, {"row": "Card (1,)"})

@@ -208,7 +208,7 @@ def test_contracts_module_gets_advice_that_works(tmp_path: Path) -> None:
     (travel / "contracts").mkdir()
     (travel / "contracts.py").rename(travel / "contracts/__init__.py")
     step = run_json("new", "service", "cars", **environ)["step"]
-    assert (step["file"], step["saga"]) == (str(travel / "trips/business.py"), "business_booking")
+    assert (step["file"], step["saga"]) == (str(travel / "trips/business_saga.py"), "business_booking")
 
 
 def test_project_can_install_the_framework_from_elsewhere_and_vendor_it_later(tmp_path: Path, pristine: Path) -> None:

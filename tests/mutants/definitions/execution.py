@@ -18,7 +18,7 @@ MUTANTS = (
         "libs/dockyard/handlers/executor.py",
         "await _wait_for_other_repeats(unit, ticket.conflict)",
         "pass",
-        ("tests/integration/handlers/test_lost_updates.py::test_losers_do_not_fail_each_other",),
+        (f"{LOST_UPDATES}::test_losers_do_not_fail_each_other",),
     ),
     Mutant(
         "the invocations of a group lack their callers' context variables",
