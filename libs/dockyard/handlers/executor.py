@@ -26,7 +26,6 @@ from dockyard.batching.batcher import MONOTONIC, Batcher, LingerPolicy, expired_
 from dockyard.clock import fail_on_stray_cancellation
 from dockyard.context.framework_context import SHORT_LOCK_POOL_SIZE, FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
-from dockyard.db.errors import translate_errors
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -61,7 +60,9 @@ CONFLICT_REPEATS_MAX = 20
 CONFLICT_BACKOFF = tenacity.wait_random_exponential(multiplier=0.005, max=0.25)
 # A repeat reads the winner's change. After this many in a row that read the same values, there was no winner.
 IDENTICAL_CONFLICTS_MAX = 8
-LOCK_REPEATS = text("SELECT pg_advisory_xact_lock(hashtext('repeats'), hashtext(:row))")
+# How long a repeat waits for the repeats of its row's other losers, and how often it checks.
+REPEAT_WAIT_SECONDS_MAX, REPEAT_POLL_SECONDS = 1.0, 0.01
+TRY_LOCK_REPEATS = text("SELECT pg_try_advisory_xact_lock(hashtext('repeats'), hashtext(:row))")
 
 log = get_logger(__name__)
 
@@ -342,8 +343,8 @@ class Executor(Generic[ItemT, OutcomeT]):
             async with open_unit(self._context, wait_for_locks=wait_for_locks, is_background=self._is_job) as unit:
                 if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
                     raise asyncio.CancelledError if ticket.task.cancelling() else expired_in_queue_error()
-                if ticket.conflict is not None and not refusals:
-                    await _wait_for_other_repeats(unit, ticket.conflict)
+                if ticket.conflict and ticket.conflict.row and not refusals:
+                    await _wait_for_other_repeats(unit, ticket.conflict.row, ticket.expires_at)
                 unit.is_exclusive, unit.refusals = not refusals, refusals
                 (outcome,) = await self._body(unit, [ticket.item])
             return outcome
@@ -377,17 +378,17 @@ class Executor(Generic[ItemT, OutcomeT]):
         return [by_ticket.get(ticket, []) for ticket in tickets]
 
 
-async def _wait_for_other_repeats(unit: UnitOfWork, conflict: VersionConflictError) -> None:
-    """Let only one loser of a row repeat at a time, among all handlers and replicas, in the order of their arrival.
+async def _wait_for_other_repeats(unit: UnitOfWork, row: str, begin_by: float) -> None:
+    """Let the losers of a row repeat one at a time, among all handlers and replicas, so that none fails another.
 
-    Otherwise each commit would fail all other repeats. The lock is advisory, and the transaction's first. Locking the
-    row itself this early would change the order of the handler's locks, and could deadlock.
+    The lock is advisory: locking the row this early would change the order of the handler's locks, and could deadlock.
+    It only saves work, so a loser goes on without it if its holder is slow, or at the monotonic time `begin_by`.
     """
-    try:
-        with translate_errors(unit.context.database.name):
-            await unit.connection.execute(LOCK_REPEATS, {"row": conflict.row})
-    except LockTimeoutError as error:
-        raise VersionConflictError(conflict.message, row=conflict.row) from error
+    until = min(MONOTONIC() + REPEAT_WAIT_SECONDS_MAX, begin_by)
+    while MONOTONIC() < until:
+        if await unit.connection.scalar(TRY_LOCK_REPEATS, {"row": row}):
+            return
+        await asyncio.sleep(REPEAT_POLL_SECONDS)
 
 
 class _RowLockedError(Exception):

@@ -160,7 +160,8 @@ async def test_a_handler_runs_again_if_the_row_that_it_writes_has_changed(
     assert len(runs) == 2
 
 
-async def test_losers_do_not_fail_each_other(url: str) -> None:
+async def test_losers_do_not_fail_each_other(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(executor, "REPEAT_WAIT_SECONDS_MAX", WAIT_TIMEOUT_SECONDS)
     replicas, runs, all_have_read = [Service("notes"), Service("notes")], list[Note](), asyncio.Barrier(4)
 
     async def use(tx: Transaction, note: Note) -> None:
@@ -176,24 +177,20 @@ async def test_losers_do_not_fail_each_other(url: str) -> None:
     assert len(runs) == 4 + 3
 
 
-async def test_a_loser_that_waits_too_long_for_another_still_gets_a_conflict(
-    url: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(executor, "CONFLICT_REPEATS_MAX", 1)
+async def test_a_loser_that_hangs_does_not_stop_the_others(url: str) -> None:
     service = Service("notes")
 
     @service.command()
-    async def lose(tx: Transaction, note: Note) -> None:
-        (await tx.session.get_one(Card, 1)).uses += 1
-        await rows(url, USE_CARD)
+    async def lose_once(tx: Transaction, note: Note) -> None:
+        card = await tx.session.get_one(Card, 1)
+        if card.uses == 0:
+            await rows(url, USE_CARD)
+        card.uses += 1
 
-    async with (
-        run_service(service, url) as running,
-        running.context.database.engine.begin() as other_loser,
-    ):
-        await other_loser.execute(executor.LOCK_REPEATS, {"row": "Card (1,)"})
-        assert describe(*await together(lose(Note(""), key=None))) == "version-conflict"
-    assert await rows(url, "SELECT uses FROM cards") == [(1,)]
+    async with run_service(service, url, **LONG_TIMEOUTS) as running, running.context.database.engine.begin() as hung:
+        assert await hung.scalar(executor.TRY_LOCK_REPEATS, {"row": "Card (1,)"})
+        await lose_once(Note(""), key=None)
+        assert await hung.scalar(select(Card.uses)) == 2
 
 
 @pytest.mark.parametrize("read", ["kept", "dropped", "dropped before a statement", "unlocked again"])

@@ -16,7 +16,7 @@ MUTANTS = (
     Mutant(
         "the losers of a conflict repeat at the same time",
         "libs/dockyard/handlers/executor.py",
-        "await _wait_for_other_repeats(unit, ticket.conflict)",
+        "await _wait_for_other_repeats(unit, ticket.conflict.row, ticket.expires_at)",
         "pass",
         (f"{LOST_UPDATES}::test_losers_do_not_fail_each_other",),
     ),
