@@ -138,6 +138,7 @@ class PlainSystem:
 
     Attributes:
         on_failpoint: Decides what happens at each failpoint of each replica.
+        request_timeout_seconds: How long a client waits before it repeats its request at the other replica.
     """
 
     platform: LocalPlatform
@@ -146,11 +147,12 @@ class PlainSystem:
         self.shapes = list_shapes(seed)
         self.outside = OutsideApi()
         self.on_failpoint: FailpointHandler | None = None
+        self.request_timeout_seconds = REQUEST_TIMEOUT_SECONDS
         self.links: dict[str, FaultProxy] = {}
         self._stack = stack
         self._variables = {SEED_ENV: seed, GROUP_COMMIT_ENV: "1" if group_commit else ""}
         self._pools: dict[str, Any] = {}
-        self._client = httpx.AsyncClient(timeout=REQUEST_TIMEOUT_SECONDS)
+        self._client = httpx.AsyncClient()
         self._urls: dict[str, str] = {}
         self._replicas_by_pid: dict[str, str] = {}
         self._ids = IdGenerator(SystemClock())
@@ -239,7 +241,8 @@ class PlainSystem:
         headers = {"Idempotency-Key": self._ids.new("request")}
         while True:
             with suppress(httpx.TransportError):
-                response = await self._client.post(self._urls[replica] + path, json=body, headers=headers)
+                url, timeout = self._urls[replica] + path, self.request_timeout_seconds
+                response = await self._client.post(url, json=body, headers=headers, timeout=timeout)
                 if response.status_code not in {502, 503, 504}:
                     assert response.is_success, f"{path}: {response.text}"
                     return response.json()

@@ -12,7 +12,7 @@ from dockyard.testing.crash_sweep import ANY_LOG_WRITE, LOG_WRITE, CrashPoint, l
 from tests.conftest import KILLED, PlatformFactory
 from tests.once_only.contracts import LOSE_RESPONSE
 from tests.once_only.shapes import CALL_SHAPES, FIXED_SHAPES, Order
-from tests.once_only.system import DESCRIPTION, PlainSystem, other_desk, run_plain_system
+from tests.once_only.system import DESCRIPTION, WORK_TIMEOUT_SECONDS, PlainSystem, other_desk, run_plain_system
 
 FAULTS = ("kill", "pause", "abort", "lose")
 # A run is an order, or None for the background work of an announcement.
@@ -169,6 +169,8 @@ async def test_all_runs_at_once_lose_no_update(start_platform: PlatformFactory, 
         run_plain_system(start_platform, group_commit=group_commit, has_failpoints=False) as system,
         system.working() as group,
     ):
+        # No replica is paused here. On a slow machine, impatient clients would overload both with their repeats.
+        system.request_timeout_seconds = WORK_TIMEOUT_SECONDS
         for replica in ("desk", "desk-2"):
             for order in RUNS.values():
                 group.create_task(
