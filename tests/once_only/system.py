@@ -243,7 +243,7 @@ class PlainSystem:
             with suppress(httpx.TransportError):
                 url, timeout = self._urls[replica] + path, self.request_timeout_seconds
                 response = await self._client.post(url, json=body, headers=headers, timeout=timeout)
-                if response.status_code not in {502, 503, 504}:
+                if response.status_code not in {429, 502, 503, 504}:
                     assert response.is_success, f"{path}: {response.text}"
                     return response.json()
             replica = other_desk(replica)
