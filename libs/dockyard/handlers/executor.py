@@ -382,9 +382,11 @@ async def _wait_for_other_repeats(unit: UnitOfWork, row: str, begin_by: float) -
     """Let the losers of a row repeat one at a time, among all handlers and replicas, so that none fails another.
 
     The lock is advisory: locking the row this early would change the order of the handler's locks, and could deadlock.
-    It only saves work, so a loser goes on without it if its holder is slow, or at the monotonic time `begin_by`.
+    It only saves work, so a loser goes on without it if its holder is slow. The wait takes at most half of the time
+    until `begin_by`, a monotonic time that may be the caller's deadline, so that the handler has the other half.
     """
-    until = min(MONOTONIC() + REPEAT_WAIT_SECONDS_MAX, begin_by)
+    now = MONOTONIC()
+    until = now + min(REPEAT_WAIT_SECONDS_MAX, (begin_by - now) / 2)
     while MONOTONIC() < until:
         if await unit.connection.scalar(TRY_LOCK_REPEATS, {"row": row}):
             return

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
+from itertools import count
 from typing import Any
 
 import pytest
@@ -191,6 +192,18 @@ async def test_a_loser_that_hangs_does_not_stop_the_others(url: str) -> None:
         assert await hung.scalar(executor.TRY_LOCK_REPEATS, {"row": "Card (1,)"})
         await lose_once(Note(""), key=None)
         assert await hung.scalar(select(Card.uses)) == 2
+
+
+async def test_a_loser_keeps_time_for_its_repeat(running: RunningService, monkeypatch: pytest.MonkeyPatch) -> None:
+    ticks = count(step=0.1)
+    monkeypatch.setattr(executor, "MONOTONIC", lambda: next(ticks))
+
+    async with running.context.database.engine.begin() as hung:
+        assert await hung.scalar(executor.TRY_LOCK_REPEATS, {"row": "row"})
+        async with running.service.transaction() as tx:
+            await executor._wait_for_other_repeats(tx.unit, "row", begin_by=0.9)
+
+    assert next(ticks) < 0.9
 
 
 @pytest.mark.parametrize("read", ["kept", "dropped", "dropped before a statement", "unlocked again"])
