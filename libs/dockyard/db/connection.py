@@ -16,7 +16,7 @@ from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
 from dockyard.db.session import IS_QUERY, RETURNS_OBJECTS, HandlerSession
-from dockyard.db.transaction_guard import TransactionGuard
+from dockyard.db.transaction_guard import TransactionGuard, refuse_leftover_task
 from dockyard.errors import InDoubtError
 from dockyard.telemetry import metrics
 
@@ -355,7 +355,10 @@ class Connection:
         async with self._driver_lock:
             if self.guard.has_ended:
                 raise RuntimeError("this transaction has ended; await all tasks that use it before its block ends")
-            if self._is_transactional and not self._has_begun:
+            if not self._is_transactional:
+                return
+            refuse_leftover_task()
+            if not self._has_begun:
                 self._has_begun = True
                 with self._using_driver():
                     try:

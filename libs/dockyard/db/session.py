@@ -13,7 +13,7 @@ from sqlalchemy.sql.expression import UpdateBase
 from sqlalchemy.sql.selectable import ForUpdateArg
 
 from dockyard.db import lost_updates
-from dockyard.db.transaction_guard import TransactionGuard
+from dockyard.db.transaction_guard import TransactionGuard, refuse_leftover_task
 from dockyard.errors import VersionConflictError
 
 # Execution options that mark a statement: it writes nothing, it may return loaded objects, it locks all that it loads.
@@ -41,6 +41,7 @@ class SessionUse:
         has_flushed: True if it has written an object.
         is_outdated: True if its raw SQL may have changed the rows of loaded objects.
         has_read_outdated: True if it has then asked for objects. Alone, it might have got their new values.
+        is_refused: True if it has raised a refusal. It may have left a task behind that still has its objects.
     """
 
     objects: list[object] = field(default_factory=list)
@@ -48,6 +49,7 @@ class SessionUse:
     has_flushed: bool = False
     is_outdated: bool = False
     has_read_outdated: bool = False
+    is_refused: bool = False
 
 
 class HandlerSession(Session):
@@ -123,6 +125,7 @@ class HandlerSession(Session):
 
     def get(self, *args: Any, **kwargs: Any) -> Any:
         """Return an object by its primary key. A deleted one is not found, whether or not a query has flushed that."""
+        refuse_leftover_task()
         had_queried = self.use is not None and self.use.has_queried
         instance = super().get(*args, **kwargs)
         if instance is not None and instance in self.deleted:
@@ -135,6 +138,7 @@ class HandlerSession(Session):
 
     def merge(self, *args: Any, **kwargs: Any) -> Any:
         """Copy an object's values into the session."""
+        refuse_leftover_task()
         self.note_read(instance := super().merge(*args, **kwargs))
         return instance
 
@@ -158,11 +162,12 @@ class HandlerSession(Session):
         models: set[type] = set(map(type, (*loaded, *use.objects)))
         is_customised = self.info or not self.autoflush or _has_listeners(self, SESSION_EVENTS, own_count=1)
         may_have_cascaded = any(attributes.instance_state(instance).was_deleted for instance in use.objects)
-        if is_customised or may_have_cascaded or not all(map(_is_plain, models)):
+        may_be_querying = use.is_refused and use.has_queried
+        if is_customised or may_have_cascaded or may_be_querying or not all(map(_is_plain, models)):
             return False
         self.first_reads.clear()
         for instance in loaded if use.has_queried else use.objects:
-            if instance in self and not _equals_its_row(instance):
+            if instance in self and (use.is_refused or not _equals_its_row(instance)):
                 self.expunge(instance)
                 self._evicted.append(instance)
         return True
@@ -186,6 +191,11 @@ def _prepare_query(state: ORMExecuteState) -> None:
         state.update_execution_options(**{IS_QUERY: state.is_orm_statement, LOCKS_OBJECTS: locks_objects})
         if locks:
             state.update_execution_options(populate_existing=True)
+
+
+@event.listens_for(HandlerSession, "before_attach", raw=True)
+def _check_attach(_session: object, _state: object) -> None:
+    refuse_leftover_task()
 
 
 @event.listens_for(Mapper, "load", raw=True)

@@ -7,12 +7,14 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import lru_cache
 
 COMMENT_OR_QUOTED = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|(\$\w*\$).*?\1""", re.DOTALL)
 TRANSACTION_END = re.compile(r"(?i)(^|;)\s*(COMMIT|END|ABORT|PREPARE\s+TRANSACTION|ROLLBACK(?!\s+(\w+\s+)?TO\b))\b")
 
 _current: ContextVar["TransactionGuard | None"] = ContextVar("transaction guard", default=None)
+_handler: ContextVar["_Handler | None"] = ContextVar("handler", default=None)
 
 
 class TransactionGuard:
@@ -51,6 +53,17 @@ class TransactionGuard:
             with suppress(ValueError):  # Another task may close a generator that is suspended in the block.
                 _current.reset(token)
 
+    @contextmanager
+    def inside_handler(self) -> Iterator[None]:
+        """Like `inside`, for a handler in a task of its own. Its other tasks lose the transaction when it ends."""
+        handler = _Handler(self)
+        _handler.set(handler)
+        try:
+            with self.inside():
+                yield
+        finally:
+            handler.has_ended = True
+
     def refuse(self, attempt: str, remedy: str) -> None:
         """Record and raise the `RuntimeError` for an attempt, such as "wait for a saga"."""
         self.fail(RuntimeError(f"cannot {attempt} inside a transaction: {remedy}"))
@@ -69,6 +82,22 @@ class TransactionGuard:
         """Raise the recorded refusal, if there is one."""
         if self._refusal is not None:
             raise self._refusal
+
+
+@dataclass(slots=True)
+class _Handler:
+    guard: TransactionGuard
+    has_ended: bool = False
+
+
+def refuse_leftover_task() -> None:
+    """Raise `RuntimeError` in a task that has outlived its handler, while the handler's transaction is still open.
+
+    `asyncio.gather` leaves such tasks after an error. Their writes would commit although the handler was rejected.
+    """
+    handler = _handler.get()
+    if handler is not None and handler.has_ended and not handler.guard.has_ended:
+        raise RuntimeError("the handler of this task has ended: use `asyncio.TaskGroup`, which leaves no task behind")
 
 
 def is_inside_transaction() -> bool:

@@ -118,6 +118,7 @@ class _InvocationSequence:
             if use.has_flushed or session.has_unflushed_changes or has_other_writes:
                 raise GroupFailedError(f"{invocation.name} raised {error.code} after it had written") from error
             del unit.callbacks[callbacks:]
+            use.is_refused = True
             outcome = error
         if use.has_read_outdated:
             raise GroupFailedError(f"{invocation.name} has read its group's objects after its own SQL")

@@ -147,7 +147,7 @@ async def run_handler(settings: ServiceSettings, connection: Connection | None, 
 
 async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R:
     try:
-        with nullcontext() if connection is None else connection.guard.inside(), checking_aggregates():
+        with nullcontext() if connection is None else connection.guard.inside_handler(), checking_aggregates():
             return await invocation.function()
     except SystemExit as error:  # It would stop the event loop.
         raise HandlerAbortedError(f"{invocation.name} raised SystemExit") from error

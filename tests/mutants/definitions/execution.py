@@ -14,6 +14,13 @@ EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group
 
 MUTANTS = (
     Mutant(
+        "a task that outlives its rejected handler can still write",
+        "libs/dockyard/db/transaction_guard.py",
+        "handler.has_ended = True",
+        "pass",
+        ("tests/integration/handlers/test_leftover_tasks.py::test_the_task_of_a_rejected_handler_writes_nothing",),
+    ),
+    Mutant(
         "the losers of a conflict repeat at the same time",
         "libs/dockyard/handlers/executor.py",
         "await _wait_for_other_repeats(unit, ticket.conflict.row, ticket.expires_at)",
