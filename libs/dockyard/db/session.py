@@ -96,6 +96,7 @@ class HandlerSession(Session):
 
     def flush(self, objects: Sequence[Any] | None = None) -> None:
         """Write the changed objects. Raises `VersionConflictError` if that would lose an update."""
+        refuse_leftover_task()
         if self.use is not None and (written := [*self.new, *self.dirty, *self.deleted]):
             self.use.objects += written
             self.use.has_flushed = True
@@ -162,12 +163,12 @@ class HandlerSession(Session):
         models: set[type] = set(map(type, (*loaded, *use.objects)))
         is_customised = self.info or not self.autoflush or _has_listeners(self, SESSION_EVENTS, own_count=1)
         may_have_cascaded = any(attributes.instance_state(instance).was_deleted for instance in use.objects)
-        may_be_querying = use.is_refused and use.has_queried
-        if is_customised or may_have_cascaded or may_be_querying or not all(map(_is_plain, models)):
+        may_be_in_use = use.is_refused and (use.has_queried or use.objects)
+        if is_customised or may_have_cascaded or may_be_in_use or not all(map(_is_plain, models)):
             return False
         self.first_reads.clear()
         for instance in loaded if use.has_queried else use.objects:
-            if instance in self and (use.is_refused or not _equals_its_row(instance)):
+            if instance in self and not _equals_its_row(instance):
                 self.expunge(instance)
                 self._evicted.append(instance)
         return True

@@ -14,7 +14,8 @@ COMMENT_OR_QUOTED = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|(\$\w*\$).
 TRANSACTION_END = re.compile(r"(?i)(^|;)\s*(COMMIT|END|ABORT|PREPARE\s+TRANSACTION|ROLLBACK(?!\s+(\w+\s+)?TO\b))\b")
 
 _current: ContextVar["TransactionGuard | None"] = ContextVar("transaction guard", default=None)
-_handler: ContextVar["_Handler | None"] = ContextVar("handler", default=None)
+# The handlers that have started the current task. There are several if one calls a hook, such as `on_abort`.
+_handlers: ContextVar[tuple["_Handler", ...]] = ContextVar("handlers", default=())
 
 
 class TransactionGuard:
@@ -57,7 +58,8 @@ class TransactionGuard:
     def inside_handler(self) -> Iterator[None]:
         """Like `inside`, for a handler in a task of its own. Its other tasks lose the transaction when it ends."""
         handler = _Handler(self)
-        _handler.set(handler)
+        callers = [caller for caller in _handlers.get() if caller.guard is self]
+        _handlers.set((*callers, handler))
         try:
             with self.inside():
                 yield
@@ -95,9 +97,9 @@ def refuse_leftover_task() -> None:
 
     `asyncio.gather` leaves such tasks after an error. Their writes would commit although the handler was rejected.
     """
-    handler = _handler.get()
-    if handler is not None and handler.has_ended and not handler.guard.has_ended:
-        raise RuntimeError("the handler of this task has ended: use `asyncio.TaskGroup`, which leaves no task behind")
+    for handler in _handlers.get():
+        if handler.has_ended and not handler.guard.has_ended:
+            raise RuntimeError("this task's handler has ended: use `asyncio.TaskGroup`, which leaves no task behind")
 
 
 def is_inside_transaction() -> bool:

@@ -10,7 +10,7 @@ from sqlalchemy import select, text
 
 from dockyard import RejectedError, Service, Transaction
 from dockyard.handlers.invocations import invoke_handlers
-from dockyard.handlers.watchdog import Invocation
+from dockyard.handlers.watchdog import Invocation, run_handler
 from tests.integration.handlers.test_handler_isolation import Note, Notebook
 from tests.integration.participant.hotels import Hotel
 from tests.support.running_service import LONG_TIMEOUTS, describe, run_service, together
@@ -42,9 +42,9 @@ class Race:
 
     async def resume(self, tx: Transaction) -> None:
         hotel = await tx.session.get_one(Hotel, "beta")
+        hotel.name = "beta"  # The task must not flush this, and fail the handler.
         self.may_resume.set()
         await together(*self._tasks)
-        assert hotel.name == "beta"  # The reference has kept the object in the session.
 
 
 Write = Callable[[Transaction, Race], Awaitable[None]]
@@ -86,9 +86,23 @@ async def finish_a_query(tx: Transaction, race: Race) -> None:
         hotel.free = 0
 
 
+async def finish_the_second_of_two_reads(tx: Transaction, race: Race) -> None:
+    async def check() -> None:
+        await tx.session.get_one(Hotel, "alpha")
+        race.is_paused.set()
+
+    await tx.session.connection()
+    _, hotel = await asyncio.gather(check(), tx.session.get_one(Hotel, "beta"))
+    hotel.free = 0
+
+
 async def send_sql(tx: Transaction, race: Race) -> None:
     await race.pause()
     await tx.session.execute(text("DELETE FROM hotels"))
+
+
+async def run_a_hook(tx: Transaction, race: Race) -> None:
+    await run_handler(tx.unit.context.settings, tx.connection, Invocation("hook", partial(send_sql, tx, race)))
 
 
 async def set_a_timer(tx: Transaction, race: Race) -> None:
@@ -110,7 +124,9 @@ async def record_an_event(tx: Transaction, race: Race) -> None:
         change_a_row_of_the_group,
         merge_a_row,
         finish_a_query,
+        finish_the_second_of_two_reads,
         send_sql,
+        run_a_hook,
         set_a_timer,
         record_an_event,
     ],
