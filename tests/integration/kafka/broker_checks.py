@@ -260,10 +260,12 @@ async def test_keys_are_partitioned_as_in_the_java_client(broker: Broker, run_re
     await create_topics(broker, "keys.in", "keys.out")
     await produce(broker, "keys.in", range(50))
     async with run_relay("keys"):
-        for record in await consume(broker, "keys.out", 50):
-            # aiokafka has a port of Java's partitioner.
-            assert record.partition == DefaultPartitioner()(record.key, list(range(PARTITIONS)), [])
-            assert "traceparent" not in dict(record.headers)
+        records = await consume(broker, "keys.out", 50)
+    for record in records:
+        # aiokafka has a port of Java's partitioner.
+        assert record.partition == DefaultPartitioner()(record.key, list(range(PARTITIONS)), [])
+    trace_ids = {dict(record.headers)["traceparent"].split(b"-")[1] for record in records}
+    assert len(trace_ids) == 50, "each record that arrives without a trace begins its own"
 
 
 async def test_cloudevents_cross_the_bridge_in_one_trace(
