@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import urlsplit
@@ -30,7 +31,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import RedisConfig, find_redis
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP, find_free_offset
-from dockyard_cli.system import HOST
+from dockyard_cli.system import HOST, System
 from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from tests.support import forked_platform, kept_connections, process_logs, skip_reasons, tracing
 from tests.support.postgres_servers import running_postgres, server_directory
@@ -94,44 +95,46 @@ class PlatformFactory(Protocol):
     def __call__(self, options: PlatformOptions, *, spawn: bool = False) -> AbstractContextManager[LocalPlatform]: ...
 
 
-# Each test process has its own port range, with space for twenty platforms. Otherwise another test process could take a
-# service's port while that service restarts.
-PORT_RANGES = 15
+# Each test process has its own range of port offsets, above those from which `temporary_platform` picks. Otherwise
+# another process could take a port between its selection and its use. The gaps hold the gRPC ports.
+PORT_RANGES = (11_500, 12_000, 13_500, 14_000, 15_500, 16_000, 17_500, 18_000, 19_500, 20_000)
+# A range has a slot for each platform. The last one has space for a second platform, and for default ports.
+FIXTURE_SLOTS = range(7)
+RESTART_SLOT = 7
+LAST_SLOT = 8
 
 
+@cache
 def _reserve_port_range() -> int:
     """Reserve a port range for this test process, and return its first port offset.
 
     A socket bound to a port that no platform uses marks the range as taken until the process exits.
     """
-    for number in range(PORT_RANGES):
-        offset = 2_000 + (os.getpid() + number) % PORT_RANGES * 20 * PORT_OFFSET_STEP
+    for offset in PORT_RANGES:
         guard_socket = socket.socket()
         try:
-            guard_socket.bind((HOST, 8_000 + offset))
+            guard_socket.bind((HOST, 8_099 + offset))
         except OSError:
             guard_socket.close()
         else:
             guard_socket.detach()
             return offset
-    raise RuntimeError(f"all {PORT_RANGES} port ranges are taken by other test processes; wait for one to finish")
+    raise RuntimeError("all port ranges are taken by other test processes; wait for one to finish")
 
 
-FIRST_OFFSET = _reserve_port_range()
 # The maximum number of xdist workers. Each worker has its own servers and platforms.
 PROCESSES_MAX = 5
 # Split the server ports between the workers, so that one cannot take the port of a server that another just killed.
 ports.PORT_COUNT //= PROCESSES_MAX
 ports.FIRST_PORT += int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % PROCESSES_MAX * ports.PORT_COUNT
-REDIS_DATABASES = 16
 
 
-def private_port_offset(slot: int = 0) -> int:
-    """Return a free port offset for a platform that a test starts without the `start_platform` fixture.
+def private_port_offset(slot: int = LAST_SLOT, system: System = SHOP) -> int:
+    """Return a free port offset in the range of this test process.
 
-    A test that stops and restarts its platform passes a `slot` (up to 3) that no other test uses in the meantime.
+    A fixture whose platform is stopped while other tests run passes `RESTART_SLOT`.
     """
-    return find_free_offset(SHOP, FIRST_OFFSET + (REDIS_DATABASES + slot) * PORT_OFFSET_STEP)
+    return find_free_offset(system, _reserve_port_range() + slot * PORT_OFFSET_STEP)
 
 
 # Tests record properties under these names for the terminal summary. Each section has a title and a label for its
@@ -332,14 +335,14 @@ def start_platform(server_directory: Path, administrator: TempDatabaseManager, r
     Use it as `with start_platform(PlatformOptions(services=("psp",))) as platform`. Each platform has its own data
     directory, ports, databases and Redis database. It stops when the block exits or the test session is killed.
     """
-    free_slots = [*range(1, REDIS_DATABASES)]
+    free_slots = list(FIXTURE_SLOTS)
 
     @contextmanager
     def start(options: PlatformOptions, *, spawn: bool = False) -> Iterator[LocalPlatform]:
-        assert free_slots, "all Redis databases are in use; let some tests share a platform"
+        assert free_slots, "all slots are in use; let some tests share a platform"
         slot = free_slots.pop(0)
-        offset = find_free_offset(SHOP, FIRST_OFFSET + slot * PORT_OFFSET_STEP)
-        redis_url = urlsplit(redis_server)._replace(path=f"/{slot}").geturl()
+        offset = private_port_offset(slot, options.system)
+        redis_url = urlsplit(redis_server)._replace(path=f"/{slot + 1}").geturl()  # Database 0 is `clean_redis`.
         platform = LocalPlatform.open(server_directory / f"platform-{slot}")
         try:
             resolved = replace(options, port_offset=offset, postgres_url=administrator.url, redis_url=redis_url)

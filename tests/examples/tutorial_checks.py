@@ -6,9 +6,8 @@ It writes each code block that has a file name, runs each shell block, and compa
 import re
 from pathlib import Path
 
-from dockyard_cli.local.service_config import find_free_offset
-from dockyard_cli.system import System
 from tests.architecture.source_files import ROOT
+from tests.conftest import private_port_offset
 from tests.docs.file_copies import FILE_COPY
 from tests.examples.travel_copy import TRAVEL
 from tests.examples.user_shell import UserShell, user_shell
@@ -29,7 +28,7 @@ class Reader:
 
     def __init__(self, shell: UserShell, constraints: Path) -> None:
         self._shell = shell
-        self._port_offset = find_free_offset(System.load(TRAVEL / "dockyard.toml"), 20_000)
+        self._port_offset = private_port_offset()
         self._trip_id = ""
         pins = re.findall(r"^([\w.-]+==[^\\\n]+)", (ROOT / "requirements/dev.txt").read_text(), re.MULTILINE)
         constraints.write_text("\n".join(pins))

@@ -28,7 +28,7 @@ from dockyard_cli.local.ports import is_free
 from dockyard_cli.local.processes import wait_for_exit
 from dockyard_cli.local.status import get_local_status
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import PlatformFactory, private_port_offset
+from tests.conftest import RESTART_SLOT, PlatformFactory, private_port_offset
 from tests.support.shop_system import SHOP
 from tests.support.temp_databases import TempDatabaseManager
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
@@ -49,7 +49,7 @@ def full_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
 def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalPlatform]:
     """Provide a local platform with its own PostgreSQL and Redis. Tests call `up` first, in case it was stopped."""
     platform = LocalPlatform.open(server_directory / tmp_path_factory.mktemp("isolated").name)
-    platform.up(PlatformOptions(port_offset=private_port_offset(3), services=("psp",)))
+    platform.up(PlatformOptions(port_offset=private_port_offset(RESTART_SLOT), services=("psp",)))
     yield platform
     platform.down()
 
