@@ -263,7 +263,20 @@ async def test_handlers_that_hang_harm_no_other_invocation(run_notes: Any, kind:
 
 @pytest.mark.parametrize("kind", [command, action])
 async def test_a_group_gives_each_invocation_its_own_context_variables(run_notes: Any, kind: Any) -> None:
-    await check_isolation(run_notes, kind, ["sets_a_context_variable"], group_commit=True)
+    service = Service("notes")
+    invoke = kind(service, group_commit=True)
+    names = ["sets_a_context_variable", "healthy-1", "healthy-2"]
+
+    async def invoke_as_tenant(running: RunningService, name: str) -> str:
+        tenant.set(name)
+        await invoke(running, name)
+        return tenant.get()
+
+    async with run_notes(service, **LONG_TIMEOUTS) as running:
+        assert await together(*(invoke_as_tenant(running, name) for name in names)) == names
+        notes = await running.rows("SELECT * FROM notes")
+
+    assert {name: variable for name, variable, _ in notes} == {name: name for name in names}
 
 
 async def test_a_timeout_is_logged_with_the_handler_and_where_it_waited(
