@@ -98,7 +98,8 @@ class PlatformFactory(Protocol):
 # Each test process has its own range of port offsets, above those from which `temporary_platform` picks. Otherwise
 # another process could take a port between its selection and its use. The gaps hold the gRPC ports.
 PORT_RANGES = (11_500, 12_000, 13_500, 14_000, 15_500, 16_000, 17_500, 18_000, 19_500, 20_000)
-# A range has a slot for each platform. The last one has space for a second platform, and for default ports.
+# A range has a slot for each platform. A test that starts its own platform uses `LAST_SLOT`. The slot after that one
+# also belongs to the range, so that such a test can start a second platform.
 FIXTURE_SLOTS = range(7)
 RESTART_SLOT = 7
 LAST_SLOT = 8
