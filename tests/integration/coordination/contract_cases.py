@@ -347,15 +347,19 @@ def race_for_last_item(harness: CoordinationHarness, coordination: str) -> None:
 
 
 def mixed_modes_share_a_product(harness: CoordinationHarness, coordination: str) -> None:
-    """Check that concurrent orders for one product are all confirmed, although two-phase commits lock its row."""
+    """Check that concurrent orders for one product are all confirmed, although two-phase commits lock its row.
+
+    A TCC or two-phase order gives up before its other holds expire. A severely overloaded machine can therefore fail
+    this case. The timelines in the error then show repeated timeouts of the inventory step.
+    """
     coordinations = (coordination, "orchestrated" if coordination == "twophase" else "twophase")
     requests = [harness.make_request(mode) for mode in coordinations for _ in range(CONCURRENT_ORDERS)]
     with ThreadPoolExecutor(len(requests)) as customers:
         orders = list(customers.map(harness.place_and_wait, requests))
-    rejected = [f"{order['coordination']} {order['reason']}" for order in orders if order["status"] != "confirmed"]
-    expect(not rejected, f"rejected because of concurrent orders: {rejected}")
     for mode in coordinations:
         harness.check(mode, *(order["order_id"] for order in orders if order["coordination"] == mode))
+    rejected = [harness.timeline(order["order_id"]) for order in orders if order["status"] != "confirmed"]
+    expect(not rejected, f"{len(rejected)} concurrent orders were rejected, with these timelines: {rejected}")
 
 
 # A rejection by the first participant leaves nothing to compensate.
