@@ -433,7 +433,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=1,
         gt=0,
         le=60,
-        description="For tests only: how long the handlers of a group may take together before each runs again alone."
+        description="For tests only: the planned duration of a group, and how long one of its invocations may wait."
         " Raise it, so that a slow machine does not split groups. Requires `AUTH_DEVELOPMENT_KEY` and the `HOST`"
         " 127.0.0.1.",
     )

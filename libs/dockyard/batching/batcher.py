@@ -91,7 +91,7 @@ class Batcher(Generic[C, R]):
         handler: Processes a batch and returns one outcome per item, in order. An exception as outcome fails only that
             item. A `BatchResultPendingError` lets the batch finish, but the item's key stays busy until the result
             arrives.
-        batch_size_max: The maximum number of items in a batch.
+        batch_size_max: The maximum number of items in a batch. A function is called for each batch.
         queue_size_max: The maximum number of queued items.
         in_flight_max: The maximum number of batches that run concurrently.
         key: Returns an item's key. Items with the same key run in order, never in one batch or concurrently.
@@ -105,19 +105,19 @@ class Batcher(Generic[C, R]):
         name: str,
         handler: BatchHandler[C, R],
         *,
-        batch_size_max: int = 256,
+        batch_size_max: int | Callable[[], int] = 256,
         queue_size_max: int = 4096,
         in_flight_max: int = 1,
         key: Callable[[C], Hashable] | None = None,
         linger: LingerPolicy | None = None,
         monotonic: Callable[[], float] = MONOTONIC,
     ) -> None:
-        assert batch_size_max >= 1 and queue_size_max >= 1 and in_flight_max >= 1
+        self._choose_size = batch_size_max if callable(batch_size_max) else lambda: batch_size_max
+        assert self._choose_size() >= 1 and queue_size_max >= 1 and in_flight_max >= 1
         self.name = name
         self._size_histogram = metrics.BATCH_SIZE.labels(name)
         self._duration_histogram = metrics.BATCH_DURATION_SECONDS.labels(name)
         self._handler = handler
-        self._batch_size_max = batch_size_max
         self._queue_size_max = queue_size_max
         self._in_flight_max = in_flight_max
         self._key = key
@@ -195,7 +195,8 @@ class Batcher(Generic[C, R]):
 
     async def _wait_for_more_items(self, linger: LingerPolicy) -> None:
         started_at = self._monotonic()
-        while 0 < len(self._queue) < self._batch_size_max and not self._closed:
+        max_size = self._choose_size()
+        while 0 < len(self._queue) < max_size and not self._closed:
             seconds = linger(len(self._queue), self._monotonic() - started_at)
             if seconds <= 0:
                 return
@@ -214,7 +215,8 @@ class Batcher(Generic[C, R]):
         batch: list[_BatcherQueueEntry[C, R]] = []
         skipped: list[_BatcherQueueEntry[C, R]] = []
         now = self._monotonic()
-        while self._queue and len(batch) < self._batch_size_max:
+        max_size = self._choose_size()
+        while self._queue and len(batch) < max_size:
             entry = self._queue.popleft()
             if entry.future.done():
                 continue

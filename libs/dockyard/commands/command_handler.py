@@ -273,7 +273,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         )
 
     async def _run(self, unit: UnitOfWork, requests: Sequence[_CommandRequest]) -> list[Outcome]:
-        if unit.group_seconds_max is not None:
+        if unit.group_timing is not None:
             cohorts = unit.cache[CohortScheduler] = unit.context.get(self._create_cohorts)
             monotonic = unit.context.clock.monotonic
             started_at = monotonic()

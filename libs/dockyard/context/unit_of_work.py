@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mappin
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
+from dockyard.batching.group_timing import GroupTiming
 from dockyard.context.framework_context import FrameworkContext, commit_failpoints
 from dockyard.db.connection import Connection
 from dockyard.db.transaction_guard import refuse_leftover_task
@@ -32,7 +33,7 @@ class UnitOfWork:
         callbacks: The functions to call after the commit.
         deferred_count: The number of items that have been buffered so far.
         is_closed: True once nothing more can be written.
-        group_seconds_max: For the transaction of a group of invocations, how long their handlers may take together.
+        group_timing: For the transaction of a group of invocations, the time limits of their handlers.
         is_exclusive: True if the transaction exists for one invocation, and is rolled back if that is refused.
         refusals: The errors with which functions, by name, refused this work in a transaction that was rolled back.
     """
@@ -44,7 +45,7 @@ class UnitOfWork:
         self.callbacks: list[Callable[[], object]] = []
         self.deferred_count = 0
         self.is_closed = False
-        self.group_seconds_max: float | None = None
+        self.group_timing: GroupTiming | None = None
         self.is_exclusive = False
         self.refusals: Mapping[str, DockyardError] = {}
         self._deferred: dict[Writer[Any], list[Any]] = {}

@@ -149,7 +149,8 @@ class _MultiplexedStream:
         self._has_abandoned_requests = False
         loop = asyncio.get_running_loop()
         # Empty context variables, so that the tasks do not inherit the first caller's trace and deadline.
-        self._tasks = [loop.create_task(work(), context=Context()) for work in (self._read, self._write)]
+        self._reader = loop.create_task(self._read(), context=Context())
+        self._writer = loop.create_task(self._write(), context=Context())
 
     def close(self) -> None:
         """Stop accepting commands on the gRPC stream, and close it once the pending results have arrived."""
@@ -187,7 +188,9 @@ class _MultiplexedStream:
                 await self._wakeup.wait()
                 self._wakeup.clear()
                 while self._unsent:
-                    await self._call.write(self._unsent.popleft())
+                    request = self._unsent.popleft()
+                    if request.first_sequence in self._pending:  # Otherwise its caller has stopped waiting.
+                        await self._call.write(request)
             await self._call.done_writing()
         except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError, asyncio.CancelledError):
             pass  # The reader task reports why the stream closed.
@@ -206,6 +209,7 @@ class _MultiplexedStream:
         finally:
             self.has_ended = True
             self.close()
+            self._writer.cancel()  # gRPC may never finish a write on a call that has ended.
             for batch, index in self._pending.values():
                 future = batch.late_results.get(index, batch.done)
                 if not future.done():

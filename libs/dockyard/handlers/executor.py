@@ -23,6 +23,7 @@ from sqlalchemy import text
 from sqlalchemy.exc import StatementError
 
 from dockyard.batching.batcher import MONOTONIC, Batcher, LingerPolicy, expired_in_queue_error, queue_full_error
+from dockyard.batching.group_timing import GroupTiming
 from dockyard.clock import fail_on_stray_cancellation
 from dockyard.context.framework_context import SHORT_LOCK_POOL_SIZE, FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
@@ -49,7 +50,6 @@ OutcomeT = TypeVar("OutcomeT")
 # Examples are `CommandHandler._run` and `ActionHandler._run`.
 TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]]
 
-GROUP_SIZE_MAX = 128
 QUEUE_SIZE_MAX = 4096
 # The error code of an invocation that has waited too long for its turn, unless it has waited for a locked row.
 QUEUE_TIMEOUT = "queue-timeout"
@@ -215,10 +215,11 @@ class Executor(Generic[ItemT, OutcomeT]):
         self._row_waiter_count = 0
         self._tasks: set[asyncio.Task[OutcomeT]] = set()
         self._is_draining = False
+        self._group_timing = GroupTiming(context.settings.timeouts.group_commit_seconds)
         # An outcome is in a list, which is empty if the group has failed.
         self._groups: Batcher[_Ticket[ItemT], list[OutcomeT]] | None = None
         if group_commit:
-            self._groups = Batcher(name, self._run_group, batch_size_max=GROUP_SIZE_MAX, linger=linger)
+            self._groups = Batcher(name, self._run_group, batch_size_max=self._group_timing.choose_size, linger=linger)
         context.on_drain(self._drain)
 
     async def submit(
@@ -358,10 +359,14 @@ class Executor(Generic[ItemT, OutcomeT]):
 
     async def _run_group(self, tickets: Sequence[_Ticket[ItemT]]) -> list[list[OutcomeT]]:
         """Run invocations in one transaction. If it certainly did not commit, queue them again."""
-        settings, outcomes, begun = self._context.settings, None, []
+        if self._group_timing.is_paused:
+            return [[] for _ in tickets]
+
+        outcomes = None
+        begun = []
         try:
             async with open_unit(self._context, wait_for_locks=False) as unit:
-                unit.group_seconds_max = settings.timeouts.group_commit_seconds
+                unit.group_timing = self._group_timing
                 begun = [ticket for ticket in tickets if ticket.begin()]
                 outcomes = await self._body(unit, [ticket.item for ticket in begun]) if begun else ()
         except Exception as error:
@@ -374,6 +379,7 @@ class Executor(Generic[ItemT, OutcomeT]):
             for ticket in begun:
                 ticket.queue(max(ticket.expires_at, MONOTONIC() + REQUEUE_SECONDS_MIN))
             return [[] for _ in tickets]
+
         by_ticket = {ticket: [outcome] for ticket, outcome in zip(begun, outcomes, strict=True)}
         return [by_ticket.get(ticket, []) for ticket in tickets]
 

@@ -45,8 +45,10 @@ async def invoke_handlers(
         return []
     watchdog = Watchdog(unit.context.settings, unit.connection)
     group = _InvocationSequence(unit, watchdog, invocations, prefetch)
-    if len(invocations) > 1 or unit.group_seconds_max is not None:
-        return await watchdog.run(group.invoke_all(), unit.group_seconds_max)
+    if len(invocations) > 1 or unit.group_timing is not None:
+        with unit.group_timing.watch_group(watchdog.time_out) if unit.group_timing else nullcontext():
+            return await watchdog.run(group.invoke_all())
+
     if (name := invocations[0].name) in unit.refusals:
         return [unit.refusals[name]]
     await unit.flush()  # An error in earlier writes is not this invocation's refusal.
@@ -87,18 +89,23 @@ class _InvocationSequence:
 
     async def invoke_all(self) -> list[Any]:
         """Invoke the handlers of a group, each of which sees the database as the earlier ones have left it."""
-        connection, outcomes = self._unit.connection, []
+        connection = self._unit.connection
+        timing = self._unit.group_timing
         await connection.end_session()
         await self._load(slice(None))
+
+        outcomes = []
         has_prefetched_rows = True
         for index, invocation in enumerate(self._invocations):
-            if not has_prefetched_rows:
-                await self._load(slice(index, index + 1))
-            outcome, needs_reload = await self._invoke_shared(invocation)
+            with timing.measure_invocation() if timing else nullcontext():
+                if not has_prefetched_rows:
+                    await self._load(slice(index, index + 1))
+                outcome, needs_reload = await self._invoke_shared(invocation)
             outcomes.append(outcome)
             if needs_reload:
                 await connection.end_session()
                 has_prefetched_rows = False
+
         await connection.end_session()
         await self._flush()
         return outcomes

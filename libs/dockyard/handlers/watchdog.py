@@ -63,22 +63,19 @@ class Watchdog:
         self._timed_out: asyncio.Future[HandlerTimeoutError] = self._loop.create_future()
         self._name = "a handler"
 
-    async def run(self, work: Coroutine[Any, Any, R], seconds_max: float | None = None) -> R:
+    async def run(self, work: Coroutine[Any, Any, R]) -> R:
         """Run `work`, which uses `invoke`, in a new task, and return its result.
 
         Raises:
-            HandlerTimeoutError: If a handler misses its timeout, or all of them together take `seconds_max`.
+            HandlerTimeoutError: If a handler misses its timeout, or `time_out` is called.
             HandlerAbortedError: If a handler raises something that is not an `Exception`.
         """
         task = self._loop.create_task(work)
         task.add_done_callback(_ignore_error)
-        timer = self._loop.call_later(seconds_max, self._time_out, seconds_max) if seconds_max else None
         try:
             await self._wait(task)
         finally:
             self._timed_out.cancel()
-            if timer is not None:
-                timer.cancel()
             if not task.done():
                 await self._abandon(task)
         if not self._timed_out.cancelled():
@@ -96,7 +93,7 @@ class Watchdog:
         handler = self._loop.create_task(_invoke(invocation, self._connection), context=invocation.variables.copy())
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
         seconds += self._settings.breakpoint_seconds
-        timer = self._loop.call_later(seconds, self._time_out, seconds, handler) if seconds < math.inf else None
+        timer = self._loop.call_later(seconds, self.time_out, seconds, handler) if seconds < math.inf else None
         report_progress(seconds)
         try:
             result = await handler  # A cancellation of this task is passed on to the handler.
@@ -122,7 +119,8 @@ class Watchdog:
             if connection is not None and not self._timed_out.done():
                 await connection.keep_alive()
 
-    def _time_out(self, seconds: float, handler: "asyncio.Task[Any] | None" = None) -> None:
+    def time_out(self, seconds: float, handler: "asyncio.Task[Any] | None" = None) -> None:
+        """Abandon the work, because it has missed a limit of `seconds`. If that is a `handler`'s own, log its stack."""
         if self._timed_out.done() or (handler is not None and handler.done()):
             return
         if handler is not None:

@@ -409,3 +409,59 @@ async def test_status_of_a_stream_does_not_prove_that_its_commands_had_no_effect
     ):
         with pytest.raises(StreamLostError):
             await send_commands(make_multiplexer(peer), "a")
+
+
+class CongestedCall:
+    """A streaming call whose writes wait until they are allowed, and which never responds."""
+
+    def __init__(self) -> None:
+        self.may_write = asyncio.Event()
+        self.has_ended = asyncio.Event()
+        self.written: asyncio.Queue[int] = asyncio.Queue()
+        self.writer: asyncio.Task[Any] | None = None
+
+    async def write(self, request: participant_pb2.ExecuteRequest) -> None:
+        self.writer = asyncio.current_task()
+        self.written.put_nowait(request.first_sequence)
+        await self.may_write.wait()
+
+    async def read(self) -> object:
+        await self.has_ended.wait()
+        return grpc.aio.EOF
+
+    def cancel(self) -> None:
+        self.has_ended.set()
+
+
+async def send_without_response(
+    multiplexer: GrpcCommandMultiplexer, timeout_seconds: float = WAIT_TIMEOUT_SECONDS
+) -> None:
+    with pytest.raises(InDoubtError):
+        await multiplexer.execute([command("a")], timeout_seconds)
+
+
+async def test_a_stream_that_ends_during_a_write_leaves_no_task() -> None:
+    call = CongestedCall()
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(send_without_response(GrpcCommandMultiplexer(lambda: call)))
+        await call.written.get()
+        call.cancel()
+
+    assert call.writer is not None and call.writer.done()
+
+
+async def test_commands_that_have_timed_out_before_their_write_are_not_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(grpc_multiplexer, "STREAM_POOL_SIZE", 1)
+    call = CongestedCall()
+    multiplexer = GrpcCommandMultiplexer(lambda: call)
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(send_without_response(multiplexer))
+        assert await call.written.get() == 1
+        await send_without_response(multiplexer, timeout_seconds=0.01)
+        group.create_task(send_without_response(multiplexer))
+
+        call.may_write.set()
+        assert await call.written.get() == 3
+        call.cancel()

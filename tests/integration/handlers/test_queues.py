@@ -80,7 +80,7 @@ async def test_an_invocation_fails_when_it_has_waited_too_long_for_its_turn(
     service, gate, finished = Service("hotels"), Gate(), []
 
     async def book(tx: Transaction, rooms: Rooms) -> None:
-        if tx.unit.group_seconds_max:
+        if tx.unit.group_timing:
             raise RuntimeError("the group fails")
         await gate.wait(tx, rooms)
         finished.append(rooms.hotel)
@@ -219,3 +219,22 @@ async def test_keeping_a_transaction_alive_does_not_disturb_a_streamed_result(ho
 
     async with run_service(service, hotels_url):
         await read_all(Rooms(), key=None)
+
+
+async def test_a_backlog_is_split_into_groups_that_finish_in_time(
+    hotels_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service = Service("hotels")
+    units = []
+
+    @service.command(group_commit=True)
+    async def book(tx: Transaction, rooms: Rooms) -> None:
+        units.append(tx.unit)
+        await work_for(0.05)
+
+    async with run_service(service, hotels_url, group_commit_timeout_seconds=2):
+        monkeypatch.setattr(type(service.settings), "timeouts", replace(service.settings.timeouts, queue_seconds=LONG))
+        await asyncio.gather(*(book(Rooms(), key=None) for _ in range(60)))
+
+    assert len(units) == 60, "no invocation has run twice"
+    assert 1 < max(map(units.count, units)) <= 2 / 0.05
