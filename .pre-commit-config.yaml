@@ -18,5 +18,5 @@ repos:
         name: generated deployment files
         entry: .venv/bin/dockyard deploy generate --check
         language: system
-        files: ^(dockyard\.toml|docker-compose|deploy/|k8s/|libs/dockyard_cli/deployment/)
+        files: ^(dockyard\.toml|docker-compose|deploy/|k8s/|services/|libs/dockyard_cli/deployment/)
         pass_filenames: false

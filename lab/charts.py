@@ -1,4 +1,4 @@
-"""The charts that `dockyard bench`, `compare` and `drill` save with `--plot`, and their shared parts."""
+"""The charts that the benchmarks, `dockyard compare` and the drills save with `--plot`, and their shared parts."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -6,9 +6,11 @@ from pathlib import Path
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from lab.benchmarks.goodput import GoodputReport
 from lab.compare.result import ComparisonResult, CoordinationModeResult
 from lab.drill.report import DrillReport
 from lab.load.concurrency_sweep import ConcurrencySweepResult, format_level
+from lab.load.open_loop import SERVED_LATENCY_SECONDS_MAX
 from shop.checkout_steps import PARTICIPANTS
 
 DOTS_PER_INCH = 130
@@ -102,6 +104,37 @@ def save_drill_chart(report: DrillReport, path: Path) -> None:
     axes.set_ylim(bottom=0)
     axes.spines[["top", "right"]].set_visible(False)
     axes.legend(fontsize=8, frameon=False)
+    save_figure(figure, path)
+
+
+def save_goodput_chart(report: GoodputReport, path: Path) -> None:
+    """Plot goodput against offered load, with and without the concurrency limit, as a PNG file."""
+    figure = create_figure(8.0, 4.2)
+    axes = figure.subplots()
+    factors = [level.load_factor for level in report.with_limit]
+
+    for name, levels, colour, marker in (
+        ("with the concurrency limit", report.with_limit, BLUE, "o"),
+        ("without it", report.without_limit, RED, "x"),
+    ):
+        percentages = [level.goodput_percent for level in levels]
+        axes.plot(factors, percentages, color=colour, marker=marker, label=name, clip_on=False, zorder=3)
+
+    max_factor = max(1.0, *factors)
+    axes.plot([0, 1, max_factor], [0, 100, 100], color=GREY, linestyle="--", linewidth=1, label="ideal")
+
+    machine = f"{report.machine['cores']} cores ({report.machine['cpu']})"
+    axes.set_title(f"orders that finish within {SERVED_LATENCY_SECONDS_MAX:g} s, {machine}", fontsize=10)
+    axes.set_xlabel("offered load, multiple of capacity")
+    axes.set_ylabel("goodput, % of capacity")
+    axes.legend(fontsize=9, frameon=False)
+
+    axes.set_xticks(factors, [f"{factor:g}" for factor in factors])
+    axes.set_xlim(left=0)
+    axes.set_ylim(bottom=0)
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.grid(axis="y", alpha=0.25)
+
     save_figure(figure, path)
 
 

@@ -10,6 +10,12 @@
 # - Responses have no time limit and are not buffered, so that they can be streams.
 # - X-Forwarded-For is replaced, because the services trust it.
 # - Only requests that fail in the gateway are logged, and without their URL, whose path or query may be a credential.
+# - The more requests a service has lately shed, the more the gateway refuses for it. These refusals are not logged.
+
+layered_runtime:
+  layers:
+    # The default of 100 is too small for a route with a long path or a UUID.
+    - {name: static, static_layer: {re2.max_program_size.error_level: 10000}}
 
 overload_manager:
   resource_monitors:
@@ -70,7 +76,19 @@ static_resources:
                   virtual_hosts:
                     - name: order-http
                       domains: ["*"]
-                      routes: [{match: {prefix: /}, route: {cluster: order-http, timeout: 0s}}]
+                      # The first match applies. Only the routes that shed load enable the filters of admission control.
+                      routes:
+                        - match:
+                            safe_regex:
+                              regex: /v1/orders
+                            headers:
+                              - {name: ":method", string_match: {safe_regex: {regex: POST}}}
+                          route: {cluster: order-http, timeout: 0s}
+                          typed_per_filter_config:
+                            restore-shed-status: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, config: {}}
+                            envoy.filters.http.admission_control: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, config: {}}
+                            mark-shed-status: {"@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, config: {}}
+                        - {match: {prefix: /}, route: {cluster: order-http, timeout: 0s}}
                       retry_policy:
                         retry_on: connect-failure,refused-stream,reset-before-request
                         num_retries: 2
@@ -86,8 +104,30 @@ static_resources:
                       - name: envoy.filters.http.router
                         typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
-                  # 503 would tell the client that the request had no effect, but the replica may have received it.
-                  mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
+                    # Admission control responds with 503, which would open the callers' circuit breakers.
+                    - filter:
+                        extension_filter:
+                          name: envoy.access_loggers.extension_filters.cel
+                          typed_config:
+                            "@type": type.googleapis.com/envoy.extensions.access_loggers.filters.cel.v3.ExpressionFilter
+                            expression: response.code_details == "denied_by_admission_control"
+                      status_code: 429
+                      headers_to_add:
+                        - header: {key: retry-after, value: "1"}
+                        - header: {key: load-shed, value: "1"}
+                      body_format_override:
+                        content_type: application/problem+json
+                        json_format:
+                          type: /problems/overloaded
+                          title: Too many requests
+                          status: "%RESPONSE_CODE%"
+                          detail: the service is overloaded, so the gateway refused the request; retry later
+                          instance: '%PATH(NQ:PATH)%'
+                          code: overloaded
+                          trace_id: ""
                   body_format:
                     content_type: application/problem+json
                     json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}
@@ -96,6 +136,45 @@ static_resources:
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
                       max_request_bytes: 262144
+                  # Admission control comes after the buffer, because a refusal of an unread body closes the connection.
+                  # It judges a response only by its status, so a 429 with Load-Shed is a 599 while it passes that filter.
+                  # A response passes the filters from the bottom to the top.
+                  - name: restore-shed-status
+                    disabled: true
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua
+                      default_source_code:
+                        inline_string: |
+                          function envoy_on_response(response)
+                            local headers = response:headers()
+                            if headers:get("load-shed") and headers:get(":status") == "599" then
+                              headers:replace(":status", "429")
+                            end
+                          end
+                  - name: envoy.filters.http.admission_control
+                    disabled: true
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.admission_control.v3.AdmissionControl
+                      success_criteria: {http_criteria: {http_success_status: [{start: 100, end: 599}]}}
+                      sampling_window: 5s
+                      # Per worker thread. Below this rate, the service can afford to refuse requests itself.
+                      rps_threshold: {default_value: 20, runtime_key: admission.rps_threshold}
+                      # By Envoy's formula, about twice the service's capacity passes at 10 times its capacity.
+                      sr_threshold: {default_value: {value: 90}, runtime_key: admission.sr_threshold}
+                      aggression: {default_value: 3, runtime_key: admission.aggression}
+                      max_rejection_probability: {default_value: {value: 90}, runtime_key: admission.max_rejection_probability}
+                  - name: mark-shed-status
+                    disabled: true
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua
+                      default_source_code:
+                        inline_string: |
+                          function envoy_on_response(response)
+                            local headers = response:headers()
+                            if headers:get("load-shed") and headers:get(":status") == "429" then
+                              headers:replace(":status", "599")
+                            end
+                          end
                   - name: envoy.filters.http.router
                     typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
 
@@ -158,8 +237,9 @@ static_resources:
                       - name: envoy.filters.http.router
                         typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
-                  # 503 would tell the client that the request had no effect, but the replica may have received it.
-                  mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
                   body_format:
                     content_type: application/problem+json
                     json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}
@@ -230,8 +310,9 @@ static_resources:
                       - name: envoy.filters.http.router
                         typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
-                  # 503 would tell the client that the request had no effect, but the replica may have received it.
-                  mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
                   body_format:
                     content_type: application/problem+json
                     json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}
@@ -302,8 +383,9 @@ static_resources:
                       - name: envoy.filters.http.router
                         typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
-                  # 503 would tell the client that the request had no effect, but the replica may have received it.
-                  mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
                   body_format:
                     content_type: application/problem+json
                     json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}
@@ -374,8 +456,9 @@ static_resources:
                       - name: envoy.filters.http.router
                         typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
-                  # 503 would tell the client that the request had no effect, but the replica may have received it.
-                  mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
                   body_format:
                     content_type: application/problem+json
                     json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}
@@ -446,8 +529,9 @@ static_resources:
                       - name: envoy.filters.http.router
                         typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
                 local_reply_config:
-                  # 503 would tell the client that the request had no effect, but the replica may have received it.
-                  mappers: [{filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}]
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
                   body_format:
                     content_type: application/problem+json
                     json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}

@@ -17,14 +17,7 @@ ORDERS = Topic("orders", events=[OrderPlaced], publishers=["order"], subscribers
 order.publishes(ORDERS)
 
 # The limit is on the age of the events that shipping has not handled, not on their number.
-# The name is "consumer SUBSCRIBER-TOPIC", as in the metric `dockyard_lag_seconds`.
-LAG_SECONDS_MAX = {"consumer shipping-orders": 60}
-order.admission_control(
-    # `capacity` and `latency_seconds_max` limit the requests in flight, which is a separate protection.
-    lambda context: context.admission_controller(
-        "orders", capacity=256, latency_seconds_max=2.5, lag_seconds_max=LAG_SECONDS_MAX
-    )
-)
+order.admission_control(max_lag_seconds={(ORDERS, "shipping"): 60})
 
 
 @order.command()

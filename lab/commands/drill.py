@@ -1,17 +1,21 @@
 """The `dockyard drill` commands, which test the platform under failures and overload."""
 
+from collections.abc import Sequence
+from statistics import fmean
 from typing import Annotated
 
 import typer
 from rich.console import Group, RenderableType
 
 from dockyard_cli import JsonOption, PlainTextLine, ResponsiveTable, exit_codes_help
+from lab.drill.overload import MIN_OVERLOAD_SECONDS
 from lab.drill.registry import DRILLS
-from lab.drill.report import DrillReport, format_metric
+from lab.drill.report import DrillReport, DrillResult, format_metric
+from lab.load.goodput import RAMP_UP_SECONDS
 from lab.report import PlotOption, Reporter
 
 SUMMARIES = {
-    "overload": "Send orders at three times the platform's capacity.",
+    "overload": f"Send three times the platform's capacity for at least {MIN_OVERLOAD_SECONDS} s, and check goodput.",
     "retry-storm": "Make every call to the payment provider fail.",
     "metastable": "Send a short load spike of customers that retry.",
     "rolling-restart": "Replace every service's process under load.",
@@ -27,8 +31,9 @@ SUMMARIES = {
 DETAILS = """
 
 Runs on a temporary platform, and then on a control group without the protection. The drill passes if the audit is
-clean, its objectives are met and it beats the control group. Latency, goodput and memory budgets are only reported.
+clean, its objectives are met and it beats the control group. A missed budget is only reported.
 """
+GOODPUT_ROW_SECONDS = 5
 
 SecondsOption = Annotated[float, typer.Option(min=5, max=1800, help="Duration of the load or fault.")]
 ControlOption = Annotated[bool, typer.Option(help="Also run the control group.")]
@@ -83,7 +88,24 @@ def _render(report: DrillReport) -> RenderableType:
     return Group(
         PlainTextLine(report.hypothesis, "bold"),
         *observations,
+        *_render_goodput(names, report.runs),
         metrics,
         *tables,
         PlainTextLine("passed" if report.passed else "failed", "bold"),
     )
+
+
+def _render_goodput(names: Sequence[str], runs: Sequence[DrillResult]) -> list[RenderableType]:
+    """Return a table of each run's goodput over time, or nothing if the drill does not measure goodput."""
+    seconds = len(runs[0].goodput_by_second)
+    if seconds == 0:
+        return []
+
+    table = ResponsiveTable("goodput, orders/s", *names, right=names)
+    for start in range(0, seconds, GOODPUT_ROW_SECONDS):
+        end = min(start + GOODPUT_ROW_SECONDS, seconds)
+        note = " (not counted)" if end <= RAMP_UP_SECONDS else ""
+        rates = [fmean(run.goodput_by_second[start:end]) for run in runs]
+        table.add_row(f"{start} to {end} s{note}", *(f"{rate:.1f}" for rate in rates))
+
+    return [table]

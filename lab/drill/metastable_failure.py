@@ -21,8 +21,8 @@ from lab.load.open_loop import (
 # above the goodput under overload can keep even the protected platform overloaded.
 STEADY_FACTOR, SPIKE_FACTOR = 0.7, 2.0
 SPIKE_SECONDS = 10.0
-# Customers give up after two seconds and place a new order, as if they had reloaded the page.
-CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=2, attempts_max=3, retry_delay_seconds=1.0)
+# Customers give up after twice the latency target and place a new order, as if they had reloaded the page.
+CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=5, attempts_max=3, retry_delay_seconds=1.0)
 # The spike's own customers keep retrying for this long after it.
 RETRY_WINDOW_SECONDS = CLIENT_PROFILE.attempts_max * (
     CLIENT_PROFILE.timeout_seconds + CLIENT_PROFILE.retry_delay_seconds

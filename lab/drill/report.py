@@ -17,6 +17,7 @@ class DrillResult:
         served: The number of customers served in time, by the second in which they arrived.
         faults: The seconds at which a fault was injected.
         observations: Lines to print, such as a server's own view of a fault.
+        goodput_by_second: The number of orders that finished in time, in each second of an overload.
     """
 
     protected: bool
@@ -25,6 +26,7 @@ class DrillResult:
     served: Sequence[int] = ()
     faults: Sequence[float] = ()
     observations: Sequence[str] = ()
+    goodput_by_second: Sequence[int] = ()
 
 
 def build_open_loop_result(
@@ -85,18 +87,29 @@ class MetricLimit:
 
 @dataclass(frozen=True, slots=True)
 class ControlGroupCriterion:
-    """A pass criterion of a failure drill: one metric must be lower with the safeguard than without it."""
+    """A pass criterion of a failure drill: one metric must be better with the safeguard than without it."""
 
     metric: str
+    higher_is_better: bool = False
 
     def check(self, result: DrillResult, control: DrillResult) -> MetricCheckResult:
-        """Check that a drill's metric is lower with the safeguard than in the control group without it.
+        """Check that a drill's metric is better with the safeguard than in the control group without it.
 
-        A value of None counts as infinite.
+        A value of None is worse than any number.
         """
-        value, limit = result.metrics[self.metric], control.metrics[self.metric]
-        met = value is not None and (limit is None or value < limit)
-        return MetricCheckResult(self.metric, format_metric(value), f"< {format_metric(limit)} (control group)", met)
+        value = result.metrics[self.metric]
+        control_value = control.metrics[self.metric]
+
+        if value is None or control_value is None:
+            met = value is not None
+        elif self.higher_is_better:
+            met = value > control_value
+        else:
+            met = value < control_value
+
+        sign = ">" if self.higher_is_better else "<"
+        target = f"{sign} {format_metric(control_value)} (control group)"
+        return MetricCheckResult(self.metric, format_metric(value), target, met)
 
 
 def format_metric(value: float | None) -> str:

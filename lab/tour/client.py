@@ -158,9 +158,11 @@ class ShopClient(Generic[P]):
             await connection.close()
 
     @asynccontextmanager
-    async def provider_fault(self, *, error: str = "none", delay_seconds: float = 0) -> AsyncIterator[None]:
+    async def provider_fault(
+        self, *, error: str = "none", delay_seconds: float = 0, max_seconds: float = FAULT_SECONDS
+    ) -> AsyncIterator[None]:
         """Make the payment provider delay or fail every request during a block. See `psp.faults.FaultIn`."""
-        fault = {"seconds": FAULT_SECONDS, "delay_seconds": delay_seconds, "error": error}
+        fault = {"seconds": max_seconds, "delay_seconds": delay_seconds, "error": error}
         await self.api.request("psp-admin", "PUT", "/v1/fault", json=fault)
         try:
             yield

@@ -50,8 +50,13 @@ PROVIDER_TIMEOUT_SECONDS = 3.0
 LIMITED_EDITION = {"sku": "signed-lamp", "name": "Signed lamp", "price": {"minor_units": 9900, "currency": "EUR"}}
 EDITION_SIZE = 10
 
-# Backpressure starts when more than 50 sagas of one kind have been running for more than 8 seconds.
-FIRST_WAVES, LATER_ORDERS, WAVE_SECONDS, BACKLOG_BAR_MAX = (18, 18, 18), 8, 2, 120
+# Backpressure starts when more than 50 sagas of one kind have been running for more than 8 seconds. Until then,
+# the concurrency limit lets the backlog grow by 8 to 32 orders in each 8 seconds.
+MAX_OUTAGE_SECONDS = 60.0
+WARM_UP_WAVES = 2
+WAVE_ORDERS = 16
+WAVE_SECONDS = 2
+BACKLOG_BAR_MAX = 120
 CONTROL_SECONDS = 13.0
 
 
@@ -239,36 +244,38 @@ async def rate_limiting(shop: ShopClient[Any], audience: Audience) -> list[Obser
 
 
 async def backpressure(shop: ShopClient[Any], audience: Audience) -> list[Observation]:
-    deadline = shop.clock.monotonic() + PATIENCE_SECONDS
-    order_ids: list[str] = []
+    # An earlier outage may have lowered the concurrency limit. Healthy orders raise it again.
+    for _ in range(WARM_UP_WAVES):
+        await shop.wait_for_sagas(await shop.place_many(WAVE_ORDERS))
+
+    deadline = shop.clock.monotonic() + (CONTROL_SECONDS if shop.is_control else MAX_OUTAGE_SECONDS)
     responses: list[httpx.Response] = []
 
     async def tell_backlog(news: str, tone: Tone = "") -> None:
-        backlog = await shop.count_unfinished([*order_ids, *_order_ids(responses)])
+        backlog = await shop.count_unfinished(_order_ids(responses))
         audience.tell(f"Backlog: {backlog}. {news}", tone, bar=backlog / BACKLOG_BAR_MAX)
 
     async def count_rejections() -> int:
         return int(sum_counter(await _read_metrics(shop, "order"), names.METRIC_REQUESTS_REJECTED))
 
-    async with shop.provider_fault(error="unavailable"):
+    rejections_before = await count_rejections()
+    async with shop.provider_fault(error="unavailable", max_seconds=MAX_OUTAGE_SECONDS):
         audience.tell("The payment provider goes down, so no order can finish.")
-        for count in FIRST_WAVES:
-            order_ids += await shop.place_many(count)
-        await tell_backlog(f"New orders: {len(order_ids)} accepted.")
-        rejections_before = await count_rejections()
-        deadline = min(deadline, shop.clock.monotonic() + CONTROL_SECONDS) if shop.is_control else deadline
         while not (refused := _refused(responses, "backpressure")) and shop.clock.monotonic() < deadline:
-            await shop.clock.sleep(WAVE_SECONDS)
-            wave = await asyncio.gather(*(shop.try_to_place(shop.new_id("customer")) for _ in range(LATER_ORDERS)))
+            next_wave_at = shop.clock.monotonic() + WAVE_SECONDS
+            wave = await asyncio.gather(*(shop.try_to_place(shop.new_id("customer")) for _ in range(WAVE_ORDERS)))
             responses += wave
             await tell_backlog(f"New orders: {_describe(wave, 'accepted')}.", "" if wave[-1].is_success else "bad")
+            await shop.clock.sleep(max(next_wave_at - shop.clock.monotonic(), 0))
+
     for response in refused[:1]:
         audience.tell(
             f"The 429 says: {response.json()['detail']}. Retry-After: {response.headers['Retry-After']}", "bad"
         )
+
     audience.tell("The provider recovers.")
-    await shop.wait_for_sagas([*order_ids, *_order_ids(responses)])
-    order_ids += [*_order_ids(responses), await shop.place()]
+    await shop.wait_for_sagas(_order_ids(responses))
+    order_ids = [*_order_ids(responses), await shop.place()]
     audience.tell("The backlog has drained, and a new order is accepted.", "good", order_id=order_ids[-1])
     return [
         guarantee(at_least("orders refused by backpressure", len(refused), 1)),

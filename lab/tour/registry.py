@@ -195,7 +195,7 @@ _STOPS = (
         Backpressure passes the slowness on to the producer, instead of hiding it in a queue.
         The order service measures the age of its backlog, and responds with 429 and Retry-After while it is too old.
         Accepted orders continue, and new ones are admitted again when the backlog has drained.""",
-        demonstration="The payment provider is down, so a backlog grows until new orders are refused.",
+        demonstration="The provider is down. The concurrency limit slows the backlog, and backpressure stops it.",
         control="Every order is accepted.",
         experiment=Scenario(
             overload_scenarios.backpressure,

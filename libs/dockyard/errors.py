@@ -13,6 +13,7 @@
     │   └── TransactionExpiredError      Too old to run, but an earlier attempt may have run. Do not retry.
     ├── UnavailableError                 The request had no effect. Retry.
     │   ├── OverloadedError              Too much work is queued. Retry after `retry_after_seconds`.
+    │   │   ├── LoadShedError            The service is at its concurrency limit. Retry after `retry_after_seconds`.
     │   │   └── RateLimitedError         The client is over its rate limit. Retry after `retry_after_seconds`.
     │   ├── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
     │   ├── VersionConflictError         Another transaction has changed what this one had read. Retry.
@@ -25,9 +26,9 @@ Raise them in routes, servicers and handlers: the framework converts them to HTT
 a gRPC client raises the same class again. Give an error its own `code`, as in
 `RejectedError("no room is free", code="no-rooms")`, so that programs can tell the cases apart.
 
-Import the classes from `dockyard`. It does not export the six that only the framework raises. Catch their base class,
-and read the `code`: `transaction-expired`, `rate-limited`, `database-busy`, `version-conflict`, `unknown-contract` or
-`handler-timeout`.
+Import the classes from `dockyard`. It does not export the seven that only the framework raises. Catch their base class,
+and read the `code`: `transaction-expired`, `overloaded`, `rate-limited`, `database-busy`, `version-conflict`,
+`unknown-contract` or `handler-timeout`.
 """
 
 import math
@@ -209,6 +210,10 @@ class OverloadedError(UnavailableError):
     """An error for a request that was shed because too much work is queued. It had no effect; retry later."""
 
     default_code = "overloaded"
+
+
+class LoadShedError(OverloadedError):
+    """An error for a request that the concurrency limit has refused. Its HTTP response is marked for the gateway."""
 
 
 class RateLimitedError(OverloadedError):

@@ -30,8 +30,8 @@ class OrderSettings(ServiceSettings):
         default=2.5,
         gt=0,
         le=300,
-        description="Latency target of an order. Above it, the concurrency limit shrinks. Also limits the wait for"
-        " admission.",
+        description="Latency target of an order. Above 80% of it, the concurrency limit shrinks. Also limits the wait"
+        " for admission.",
     )
     rate_limit_orders_per_10s: int = Field(
         default=100,

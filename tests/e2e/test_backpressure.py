@@ -10,7 +10,7 @@ from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from lab.shop_audit import audit_databases
-from order.limits.backpressure import LAG_SECONDS_MAX
+from order.limits.backpressure import MAX_STALL_SECONDS
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient
@@ -40,7 +40,7 @@ async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_
     private_shop.platform.kill("payment", signal.SIGSTOP)
     try:
         assert wait_until(is_backpressured, CLOCK, DRAIN_TIMEOUT_SECONDS)
-        assert LAG_SECONDS_MAX["stalled sagas checkout"] <= int(responses[-1].headers["Retry-After"]) <= 60
+        assert MAX_STALL_SECONDS <= int(responses[-1].headers["Retry-After"]) <= 60
         cancelled = private_shop.post("order", f"/v1/orders/{before['order_id']}/cancel")
         assert cancelled.status_code == 202, "backpressure must not apply to cancellations"
         trail = f"/v1/transactions/{before['order_id']}/trail"

@@ -1,7 +1,6 @@
 """An application's view of its running service: settings, clock, database, clients and background tasks."""
 
-import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
@@ -18,9 +17,6 @@ from dockyard.errors import StartupError
 from dockyard.grpc.client import create_channel
 from dockyard.network.certificates import get_certificate_store
 from dockyard.process.background_tasks import BackgroundTask
-from dockyard.process.lag_registry import STALL_THRESHOLD_SECONDS, find_lag
-from dockyard.resilience.admission import AdmissionController
-from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX
 from dockyard.resilience.circuit_breaker import BreakerConfig
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
@@ -133,38 +129,6 @@ class ServiceContext:
         client = ResilientHttpClient(address, policy, **options)
         self._lifecycle.exit_stack.push_async_callback(client.aclose)
         return client
-
-    def admission_controller(
-        self,
-        name: str,
-        *,
-        capacity: int,
-        latency_seconds_max: float,
-        lag_seconds_max: Mapping[str, float] | None = None,
-    ) -> AdmissionController:
-        """Create an adaptive concurrency limit for `Service.admission_control`.
-
-        Args:
-            name: The kind of work, for error messages and metrics: ``"trips"``.
-            capacity: The most work that may be in flight or queued.
-            latency_seconds_max: The highest latency target of the limit, and the longest wait in the queue.
-            lag_seconds_max: Adds backpressure: new work is rejected while a backlog, such as ``"outbox"``, lags by more
-                than its limit. The names are those of the metric `dockyard_lag_seconds`. A name that is still unknown
-                after 30 seconds is logged.
-        """
-        backpressure = Backpressure(name, lag_seconds_max, find_lag) if lag_seconds_max else None
-        if backpressure:  # A backlog is known only after its first report.
-            timer = asyncio.get_running_loop().call_later(
-                STALL_THRESHOLD_SECONDS, backpressure.warn_about_unknown_backlogs
-            )
-            self._lifecycle.exit_stack.callback(timer.cancel)
-        return self._safeguards.get(AdmissionController)(
-            name,
-            capacity=capacity,
-            latency_seconds_max=latency_seconds_max,
-            clock=self.clock,
-            backpressure=backpressure,
-        )
 
     def batched(
         self,

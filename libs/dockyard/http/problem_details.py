@@ -20,6 +20,7 @@ from starlette.websockets import WebSocketState
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
+    LoadShedError,
     PermissionDeniedError,
     RateLimitedError,
     UnauthenticatedError,
@@ -32,6 +33,8 @@ from dockyard.telemetry.tracing import add_error_event, current_ids
 
 PROBLEM_MEDIA_TYPE = "application/problem+json"
 IDEMPOTENCY_KEY = "Idempotency-Key"
+# Marks the 429s of the concurrency limit. The gateway counts only those, and not the 429s of one client's quota.
+LOAD_SHED_HEADER = "Load-Shed"
 HTTP_METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 # A response lists at most this many invalid fields.
 FIELD_PROBLEMS_MAX = 20
@@ -156,6 +159,8 @@ def build_error_headers(error: DockyardError) -> dict[str, str]:
     headers = {"Retry-After": str(math.ceil(retry_seconds))} if retry_seconds else {}
     if isinstance(error, RateLimitedError):
         headers.update(error.details)
+    if isinstance(error, LoadShedError):
+        headers[LOAD_SHED_HEADER] = "1"
     if challenge := _bearer_challenge(error):
         headers["WWW-Authenticate"] = challenge
     return headers

@@ -25,8 +25,8 @@ Outgoing calls
     ```
 
 Without a service
-    `rate_limit` works on any FastAPI application, `ResilientTransport` in any `httpx.AsyncClient`, and `CircuitBreaker`
-    around any async call. They need no database and no setting.
+    `rate_limit` and `admit` work on any FastAPI application, `ResilientTransport` in any `httpx.AsyncClient`, and
+    `CircuitBreaker` around any async call. They need no database and no setting.
 """
 
 import lazy_loader

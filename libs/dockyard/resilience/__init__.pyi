@@ -3,6 +3,7 @@ from .admission_http import admit as admit
 from .admission_http import priority as priority
 from .circuit_breaker import BreakerConfig as BreakerConfig
 from .circuit_breaker import CircuitBreaker as CircuitBreaker
+from .concurrency_limit import WorkOutcome as WorkOutcome
 from .failure_classification import EARLIER_ATTEMPT_IN_DOUBT as EARLIER_ATTEMPT_IN_DOUBT
 from .failure_classification import HttpNotDeliveredError as HttpNotDeliveredError
 from .failure_classification import retry_after_seconds as retry_after_seconds

@@ -8,26 +8,40 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable
 from contextlib import asynccontextmanager
+from http import HTTPStatus
+
+from starlette.exceptions import HTTPException
 
 from dockyard.clock import Clock
-from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, OverloadedError
+from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, DockyardError, LoadShedError, OverloadedError
+from dockyard.request.metadata import current_request
 from dockyard.resilience.backpressure import Backpressure
-from dockyard.resilience.concurrency_limit import AdaptiveConcurrencyLimit
+from dockyard.resilience.concurrency_limit import AdaptiveConcurrencyLimit, WorkOutcome
 from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitPolicy, decide
 from dockyard.telemetry import metrics
+from dockyard.telemetry.logs import get_logger
 
-# The service counts as overloaded for this long after a rejection.
+DEFAULT_MIN_CONCURRENCY = 2
+DEFAULT_MAX_CONCURRENCY = 256
+DEFAULT_MAX_LATENCY_SECONDS = 2.5
+# The service counts as overloaded for this long after a rejection, or for as long as its work takes if that is longer.
 OVERLOAD_WINDOW_SECONDS = 1.0
 # The queue's bound during overload, as a share of the limit. A queue that never drains only adds latency (Nichols and
 # Jacobson, "Controlling Queue Delay", 2012), but a short one refills the slots when a batch of work finishes.
-OVERLOAD_QUEUE_SHARE = 0.5
-# Slots expire without an event, so the queue is also checked at this interval.
-POLL_INTERVAL_SECONDS = 0.05
+OVERLOAD_QUEUE_SHARE = 0.25
+# Shedding has ended after this long without a rejection. The next rejection is logged again.
+QUIET_SECONDS = 10.0
+# The codes of Dockyard's errors for work that has run out of time.
+TIMEOUT_CODES = frozenset(
+    {"database-busy", "deadline-exceeded", "grpc-deadline-exceeded", "handler-timeout", "queue-timeout", "timeout"}
+)
 # How many rejected requests a process examines for being replays. The look-ups must not add much to an overload.
 REPLAY_CHECKS = RateLimitPolicy("replay checks", quota=100, window_seconds=5)
 
 # Returns a true value if the result of the current request is already stored under its idempotency key.
 ReplayCheck = Callable[[], Awaitable[object]]
+
+log = get_logger(__name__)
 
 
 class ReplayCheckBudget:
@@ -52,34 +66,48 @@ class AdmissionController:
 
     Args:
         name: The kind of work, for error messages and metrics: ``"trips"``.
-        capacity: The most work that may be in flight or queued.
-        latency_seconds_max: The highest latency target of the limit, and the longest wait in the queue.
         clock: The source of time.
+        min_concurrency: The lowest value of the adaptive limit.
+        max_concurrency: The most work that may be in flight or queued.
+        max_latency_seconds: The longest wait in the queue. The limit shrinks if work takes 80% of this.
         backpressure: Rejects new work while accepted work lags. None by default.
+
+    Raises:
+        ValueError: If a limit is not positive.
     """
 
     def __init__(
         self,
         name: str,
         *,
-        capacity: int,
-        latency_seconds_max: float,
         clock: Clock,
+        min_concurrency: int = DEFAULT_MIN_CONCURRENCY,
+        max_concurrency: int = DEFAULT_MAX_CONCURRENCY,
+        max_latency_seconds: float = DEFAULT_MAX_LATENCY_SECONDS,
         backpressure: Backpressure | None = None,
     ) -> None:
+        if not (min_concurrency >= 1 and max_concurrency >= 1 and 0 < max_latency_seconds < math.inf):
+            raise ValueError(
+                "the limits of admission control must be positive and finite,"
+                f" but are {min_concurrency=}, {max_concurrency=} and {max_latency_seconds=}"
+            )
+
         self._name = name
-        self._capacity = capacity
-        self._queue_timeout_seconds = latency_seconds_max
+        self._max_concurrency = max_concurrency
+        self._queue_timeout_seconds = max_latency_seconds
         self._clock = clock
         self._backpressure = backpressure
-        self._limit = AdaptiveConcurrencyLimit(limit_max=capacity, latency_seconds_max=latency_seconds_max, clock=clock)
+
+        self._limit = AdaptiveConcurrencyLimit(
+            min_limit=min_concurrency, max_limit=max_concurrency, max_latency_seconds=max_latency_seconds, clock=clock
+        )
         self._queue: dict[Hashable, asyncio.Future[None]] = {}
-        self._overloaded_until = -math.inf
+        self._last_shed_at = -math.inf
         self._replay_checks = ReplayCheckBudget(clock)
-        self._poll_timer: asyncio.TimerHandle | None = None
+
         self._rejected_counter = metrics.REQUESTS_REJECTED.labels(name)
         metrics.CONCURRENCY_LIMIT.labels(name).set_function(lambda: self._limit.limit)
-        metrics.IN_FLIGHT.labels(name).set_function(self._limit.count_slots_in_use)
+        metrics.IN_FLIGHT.labels(name).set_function(lambda: len(self.in_flight))
         metrics.ADMISSION_QUEUE_LENGTH.labels(name).set_function(lambda: len(self._queue))
 
     @property
@@ -89,8 +117,9 @@ class AdmissionController:
 
     @property
     def is_overloaded(self) -> bool:
-        """True if admission control rejected work for lack of capacity in the last `OVERLOAD_WINDOW_SECONDS`."""
-        return self._clock.monotonic() < self._overloaded_until
+        """True if admission control rejected work for lack of capacity a moment ago."""
+        latency_seconds = min(self._limit.latency_seconds, self._queue_timeout_seconds)
+        return self._clock.monotonic() < self._last_shed_at + max(OVERLOAD_WINDOW_SECONDS, latency_seconds)
 
     def check(self) -> None:
         """Reject new work early if the service has no capacity for it, without reserving a concurrency slot.
@@ -102,8 +131,10 @@ class AdmissionController:
         """
         if self._backpressure is not None:
             self._backpressure.check()
-        self._admit_queued()
-        if not self._limit.has_free_slot() and len(self._queue) >= self._queue_length_max():
+
+        for key in self._limit.find_expired():
+            self.release(key, WorkOutcome.TIMED_OUT)
+        if not self._limit.has_free_slot() and len(self._queue) >= self._max_queue_length():
             raise self._record_rejection()
 
     async def acquire(self, key: Hashable, is_replay: ReplayCheck | None = None) -> None:
@@ -116,6 +147,7 @@ class AdmissionController:
 
         Raises:
             OverloadedError: If accepted work lags too far, the queue is full, or no slot became free in time.
+            UnavailableError: In a service, if the client disconnected or its deadline passed in the queue.
         """
         try:
             self.check()
@@ -132,45 +164,50 @@ class AdmissionController:
         """Count a refused request in the metrics. `acquire` and `slot` do this themselves."""
         self._rejected_counter.inc()
 
-    def release(self, key: Hashable, *, sample: bool = False) -> None:
+    def release(self, key: Hashable, outcome: WorkOutcome = WorkOutcome.COMPLETED) -> None:
         """Release the concurrency slot held under `key`, if any, and admit queued work.
 
-        Set `sample` if the work ran in full, so that its latency is typical and can adjust the limit.
+        Args:
+            key: The key that was passed to `acquire`.
+            outcome: How the work has ended, which decides how its latency adjusts the limit.
         """
-        self._limit.finish(key, sample=sample)
+        if self._clock.monotonic() - self._last_shed_at >= QUIET_SECONDS:
+            self._limit.end_shedding()
+        self._limit.finish(key, outcome)
         self._admit_queued()
 
     @asynccontextmanager
     async def slot(self, is_replay: ReplayCheck | None = None) -> AsyncIterator[None]:
-        """Hold a concurrency slot for a block. Its latency adjusts the limit unless the block raises.
+        """Hold a concurrency slot for a block. Its latency adjusts the limit, and a timeout counts as slow.
 
         `is_replay` works as for `acquire`.
 
         Raises:
             OverloadedError: If accepted work lags too far, the queue is full, or no slot became free in time.
         """
-        key, has_completed = object(), False
+        key = object()
         await self.acquire(key, is_replay)
+
         try:
             yield
-            has_completed = True
-        finally:
-            self.release(key, sample=has_completed)
+        except BaseException as error:
+            self.release(key, WorkOutcome.TIMED_OUT if _is_timeout(error) else WorkOutcome.ABORTED)
+            raise
+        self.release(key)
 
-    def _queue_length_max(self) -> float:
-        unused = self._capacity - len(self.in_flight)
-        return min(unused, OVERLOAD_QUEUE_SHARE * self._limit.limit) if self.is_overloaded else unused
+    def _max_queue_length(self) -> int:
+        unused = self._max_concurrency - len(self.in_flight)
+        return min(unused, math.ceil(OVERLOAD_QUEUE_SHARE * self._limit.limit)) if self.is_overloaded else unused
 
     async def _wait_in_queue(self, key: Hashable) -> None:
         admitted = self._queue[key] = asyncio.get_running_loop().create_future()
-        if self._poll_timer is None:
-            self._poll()
         try:
             async with asyncio.timeout(self._queue_timeout_seconds):
                 await admitted
-        except (TimeoutError, asyncio.CancelledError) as error:
+            current_request().raise_if_expired()
+        except BaseException as error:
             self._queue.pop(key, None)
-            self.release(key)  # The slot may have been granted in the same iteration of the event loop.
+            self.release(key, WorkOutcome.ABORTED)  # The slot may have been granted already.
             if isinstance(error, TimeoutError):
                 raise self._record_rejection() from None
             raise
@@ -183,15 +220,29 @@ class AdmissionController:
                 self._limit.start(key)
                 admitted.set_result(None)
 
-    def _poll(self) -> None:
-        self._admit_queued()
-        self._poll_timer = (
-            asyncio.get_running_loop().call_later(POLL_INTERVAL_SECONDS, self._poll) if self._queue else None
-        )
+    def _record_rejection(self) -> LoadShedError:
+        now = self._clock.monotonic()
+        if now - self._last_shed_at >= QUIET_SECONDS:
+            latency_seconds = round(self._limit.latency_seconds, 3)
+            extra = {"component": self._name, "limit": self._limit.limit, "latency_seconds": latency_seconds}
+            log.warning("admission control has begun to shed load", extra=extra)
+            self._limit.begin_shedding()
+        self._last_shed_at = now
 
-    def _record_rejection(self) -> OverloadedError:
-        self._overloaded_until = self._clock.monotonic() + OVERLOAD_WINDOW_SECONDS
-        self._limit.probe_if_stale()
-        return OverloadedError(
+        return LoadShedError(
             f"too many {self._name} are in flight; retry later", retry_after_seconds=DEFAULT_RETRY_AFTER_SECONDS
         )
+
+
+def _is_timeout(error: BaseException) -> bool:
+    """Return whether an error, or the one that it replaces, is a timeout. An outer timeout cancels the work."""
+    # The timeouts of httpx, SQLAlchemy and Redis have no base class in common with `TimeoutError`.
+    if any("Timeout" in cls.__name__ for cls in type(error).__mro__) or isinstance(error, asyncio.CancelledError):
+        return True
+    if isinstance(error, DockyardError) and error.code in TIMEOUT_CODES:
+        return True
+    if isinstance(error, HTTPException) and error.status_code == HTTPStatus.GATEWAY_TIMEOUT:
+        return True
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(_is_timeout, error.exceptions))
+    return error.__context__ is not None and _is_timeout(error.__context__)

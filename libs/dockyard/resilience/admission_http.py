@@ -3,8 +3,8 @@
 See docs/patterns.md and ADR 10.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import cache, partial
 from typing import Annotated
 
@@ -31,25 +31,32 @@ from dockyard.resilience.gcra import RateLimitPolicy
 from dockyard.resilience.rate_limiter import LocalRateLimiter, RateLimiter, RedisRateLimiter
 from dockyard.telemetry import metrics
 
-# The limits of the controller that `admit` uses if the service declares none.
-DEFAULT_CAPACITY = 256
-DEFAULT_LATENCY_SECONDS_MAX = 2.5
 _IS_COUNTED, _COUNTED_QUOTAS = "dockyard.is_counted", "dockyard.counted_quotas"
+_IS_ADMITTED = "dockyard.is_admitted"
 
 Dependency = Callable[..., Awaitable[None]]
 RateLimit = str | RateLimitPolicy
 
 
 class _TooManyRequestsError(HTTPException):
-    """A `RateLimitedError` for an application without a service, which has no handler for Dockyard's errors."""
+    """An `OverloadedError` for an application without a service, which has no handler for Dockyard's errors."""
+
+
+@contextmanager
+def _translate_refusal(request: HTTPConnection) -> Iterator[None]:
+    """Turn an `OverloadedError` into FastAPI's own exception if the application has no service."""
+    try:
+        yield
+    except OverloadedError as error:
+        if APP_KEY in request.scope:
+            raise
+        raise _TooManyRequestsError(429, error.message, build_error_headers(error)) from None
 
 
 def get_admission_controller(app: FastAPI) -> AdmissionController:
     """Return an application's admission controller. If it has none, give it one with the default limits."""
     if getattr(app.state, "admission_controller", None) is None:
-        app.state.admission_controller = AdmissionController(
-            "requests", capacity=DEFAULT_CAPACITY, latency_seconds_max=DEFAULT_LATENCY_SECONDS_MAX, clock=SystemClock()
-        )
+        app.state.admission_controller = AdmissionController("requests", clock=SystemClock())
     controller: AdmissionController = app.state.admission_controller
     return controller
 
@@ -157,6 +164,7 @@ def install_early_rejection(app: FastAPI, operations: Collection[str], *, pass_r
         return None
 
     app.state.early_rejection = reject
+    app.state.reject_early = frozenset(operations)
 
 
 async def identify_client(request: HTTPConnection) -> str | None:
@@ -220,13 +228,9 @@ def rate_limit(
                 return
             counted.add((limiter, current, client))
             quota = use_quota(limiter, current, client, _create_replay_check(request))
-            try:
+            with _translate_refusal(request):
                 for name, value in (await stack.enter_async_context(quota)).items():
                     response.headers.append(name, value)
-            except RateLimitedError as error:
-                if APP_KEY in request.scope:
-                    raise
-                raise _TooManyRequestsError(429, error.message, build_error_headers(error)) from None
 
         async with AsyncExitStack() as stack:
             if client is None and key is identify_client:
@@ -242,20 +246,35 @@ def rate_limit(
     return limit_rate
 
 
-async def admit(request: HTTPConnection) -> AsyncIterator[None]:
-    """Hold a slot of the service's adaptive concurrency limit while a request runs. Use it as `Depends(admit)`.
+async def _hold_slot(request: HTTPConnection) -> AsyncIterator[None]:
+    controller = get_admission_controller(get_service_app(request))
+    async with AsyncExitStack() as stack:
+        if not request.scope.get(_IS_ADMITTED):  # A request with two slots could wait for itself.
+            request.scope[_IS_ADMITTED] = True
+            with _translate_refusal(request):
+                await stack.enter_async_context(controller.slot(_create_replay_check(request)))
+        yield
 
+
+async def admit(_: Annotated[None, Depends(_hold_slot, scope="function")]) -> None:
+    """Hold a slot of the application's adaptive concurrency limit while a request runs. Use it as `Depends(admit)`.
+
+    It works on any FastAPI application, and needs no database. The application's routes share one limit per process.
     Requests queue briefly if no slot is free. By default, at most 256 are in flight or queued, and the limit shrinks if
-    they take longer than 2.5 seconds, or ten times as long as without load. `Service.admission_control` changes that.
-    In a gRPC servicer, use `async with service.admission.slot()`.
+    load makes them time out or take longer than two seconds.
+
+    The slot is held until the route's function returns, so a streamed body and background tasks are not limited. A
+    function that hangs keeps its slot for a minute, so give its calls a timeout.
+
+    `Service.admission_control` changes those figures, and adds backpressure. In a gRPC servicer, use
+    `async with service.admission.slot()`.
 
     The replay of a command is not rejected, as long as the process rejects only a few requests per second.
 
     Raises:
-        OverloadedError: If the service has no capacity; becomes 429 with ``Retry-After``.
+        OverloadedError: If the service has no capacity; becomes 429 with ``Retry-After``. Without a service, it is an
+            `HTTPException`.
     """
-    async with get_admission_controller(get_service_app(request)).slot(_create_replay_check(request)):
-        yield
 
 
 def priority(level: Priority) -> Dependency:
@@ -275,6 +294,7 @@ def priority(level: Priority) -> Dependency:
         controller: AdmissionController | None = getattr(state, "admission_controller", None)
         if current_request().priority is Priority.SHEDDABLE and controller is not None and controller.is_overloaded:
             controller.count_rejection()
-            raise OverloadedError("the service is overloaded and rejects low-priority requests; retry later")
+            with _translate_refusal(request):
+                raise OverloadedError("the service is overloaded and rejects low-priority requests; retry later")
 
     return set_priority

@@ -43,6 +43,7 @@ from dockyard.saga.coordinator import Coordinator, RunningCoordinator, compile_s
 from dockyard.saga.external_step_action import ExternalStepAction, list_external_steps
 from dockyard.saga.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
 from dockyard.service.apis import DeclaredServicer, ServiceApis
+from dockyard.service.backlogs import name_backlogs
 from dockyard.service.fault_routes import load_time_offset
 from dockyard.service.serve import ServiceComponents, ServiceDefinition
 from dockyard.service.stored_names import StoredName, register_names
@@ -96,6 +97,7 @@ class ServiceRegistry(Generic[S]):
         repositories: The read access to aggregates, by their class.
         imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
         erasure_function: The application's part of an erasure, if it has one.
+        max_lag_seconds: The limits of backpressure, or None if the service has not declared admission control.
     """
 
     def __init__(
@@ -123,6 +125,7 @@ class ServiceRegistry(Generic[S]):
         self.repositories: dict[type[Aggregate], Repository[Any]] = {}
         self.imported_types: dict[str, type] = {}
         self.erasure_function: ErasureFunction | None = None
+        self.max_lag_seconds: Mapping[Any, float] | None = None
         self._resources: list[Resource[Any]] = []
         self._joined: list[tuple[Choreography, ChoreographyStep]] = []
         self._handler_names: set[str] = set()
@@ -322,6 +325,11 @@ class ServiceRegistry(Generic[S]):
             sagas=[(saga.plan.name, saga.declaration.input_codec.type) for saga in self.sagas],
             actions={name: registered.action.request_codec.type for name, registered in self.actions.items()},
         )
+
+    def resolve_backlogs(self) -> Mapping[str, float]:
+        """Return the limits of backpressure by the names of their lags. Raises `StartupError` for an unknown one."""
+        saga_names = [saga.plan.name for saga in self.sagas]
+        return name_backlogs(self.max_lag_seconds or {}, self.messaging.published, saga_names)
 
     def check_personal_data(self) -> None:
         """Check that an erasure can reach all marked fields of this service. Startup and `dockyard check` call this.

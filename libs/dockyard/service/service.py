@@ -18,6 +18,7 @@ from dockyard.choreography.reactions import Reaction
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.clock import Clock, SystemClock
 from dockyard.commands.command_handler import CommandHandler
+from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.joined_unit import join_session
 from dockyard.context.service_context import ServiceContext
 from dockyard.context.unit_of_work import open_unit
@@ -51,7 +52,14 @@ from dockyard.participant.external.action import CALL_TIMEOUT_SECONDS, CallFunct
 from dockyard.participant.external.functions import KEY_LIFETIME, ExternalCall
 from dockyard.process.background_tasks import BackgroundTask
 from dockyard.process.failpoints import declare_failpoints
-from dockyard.resilience.admission import AdmissionController, ReplayCheck
+from dockyard.process.lag_registry import find_lag
+from dockyard.resilience.admission import (
+    DEFAULT_MAX_CONCURRENCY,
+    DEFAULT_MAX_LATENCY_SECONDS,
+    DEFAULT_MIN_CONCURRENCY,
+    AdmissionController,
+    ReplayCheck,
+)
 from dockyard.resilience.admission_http import (
     RateLimit,
     get_admission_controller,
@@ -59,12 +67,14 @@ from dockyard.resilience.admission_http import (
     install_early_rejection,
     use_quota,
 )
+from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_options import check_http_options
 from dockyard.saga.builder import Saga
 from dockyard.saga.coordinator import Coordinator
 from dockyard.service import embedding
 from dockyard.service.apis import DeclaredServicer, ServiceApis
+from dockyard.service.backlogs import check_argument_types
 from dockyard.service.registry import Resource, ServiceRegistry
 from dockyard.service.serve import exit_if_run_directly, migrate_service, open_task_group
 from dockyard.service.stored_names import StoredName
@@ -219,7 +229,7 @@ class Service(Generic[S]):
             group_commit: Let invocations that arrive together run one after another in one transaction, which saves
                 CPU and lock waits on a hot row. The results are those of separate transactions. A group still shares
                 transaction-scoped state: `SET LOCAL`, temporary tables, and writes from `tx.defer`, which come last.
-                If anything goes wrong in a group, or it takes a second, each invocation runs a second time, alone. See
+                If anything goes wrong in a group, or one invocation waits for a second, each runs again, alone. See
                 `ActionHandler.prefetch`, and "Concurrent updates" in docs/framework.md.
 
         Raises:
@@ -692,26 +702,59 @@ class Service(Generic[S]):
 
     def admission_control(
         self,
-        create: Callable[[ServiceContext], AdmissionController],
+        name: str = "requests",
         *,
+        max_lag_seconds: Mapping[Any, float] | None = None,
+        max_latency_seconds: float | Callable[[], float] = DEFAULT_MAX_LATENCY_SECONDS,
+        min_concurrency: int | Callable[[], int] = DEFAULT_MIN_CONCURRENCY,
+        max_concurrency: int | Callable[[], int] = DEFAULT_MAX_CONCURRENCY,
         reject_early: Collection[str] = (),
         pass_replays: bool = False,
     ) -> None:
-        """Replace the default `admission` controller, to set its limits or to add backpressure.
+        """Add backpressure to `admit` and `admission`, or change the bounds of their concurrency limit.
+
+        Example:
+            ```python
+            service.admission_control(max_lag_seconds={(TRIPS, "hotels"): 60, BOOK_TRIP: 10})
+            ```
 
         Args:
-            create: Returns the result of `ServiceContext.admission_controller`. It is called at startup.
+            name: The kind of work, for error messages and metrics: ``"trips"``.
+            max_lag_seconds: New work is rejected while one of these backlogs lags by more than its limit. A key is a
+                pair of a topic that this service publishes to and one of its subscribers, or a `Saga` that this
+                service coordinates. A saga's lag is the age of its 51st oldest unfinished run, so 50 slow runs do not
+                count. The service does not start with any other key.
+            max_latency_seconds: The longest wait in the queue. The limit shrinks if work takes 80% of this. Choose
+                about half of the clients' timeout. Work that hangs loses its slot after 24 times this value. This and
+                the next two arguments may be functions, which are called at startup and can read the settings.
+            min_concurrency: The lowest value of the limit. Raise it if one client can keep that much work waiting.
+            max_concurrency: The most work that may be in flight or queued on a replica. It overrides `min_concurrency`.
             reject_early: Operations without path parameters, such as ``"POST /trips"``, that are rejected before
                 routing and parsing while the controller has no capacity. This makes rejections cheap. They are not
                 traced, and the application's middleware does not see them.
             pass_replays: Let up to 20 requests per second with an idempotency key past the early rejection, in case
                 they are replays. The routes must then use `Depends(admit)` or `admission.acquire` too.
+
+        Raises:
+            ValueError: If the service has declared admission control before.
+            TypeError: If the limits are passed as `name`, or a single value in place of a collection.
         """
+        check_argument_types(name, max_lag_seconds, reject_early)
+        if self.registry.max_lag_seconds is not None:
+            raise ValueError(f"{self.name} already has admission control; pass all limits in one call")
+        self.registry.max_lag_seconds = max_lag_seconds or {}
 
-        def install(context: ServiceContext) -> None:
-            self.app.state.admission_controller = create(context)
+        def install(context: FrameworkContext) -> None:
+            self.app.state.admission_controller = context.safeguards.get(AdmissionController)(
+                name,
+                clock=context.clock,
+                min_concurrency=min_concurrency() if callable(min_concurrency) else min_concurrency,
+                max_concurrency=max_concurrency() if callable(max_concurrency) else max_concurrency,
+                max_latency_seconds=max_latency_seconds() if callable(max_latency_seconds) else max_latency_seconds,
+                backpressure=Backpressure(name, self.registry.resolve_backlogs(), find_lag),
+            )
 
-        self.resource(install)
+        self.registry.add_resource(install)
         install_early_rejection(self.app, reject_early, pass_replays=pass_replays)
 
     def add_servicer(self, name: str, create: Callable[[], Any], register: Callable[[Any, Any], None]) -> None:

@@ -86,6 +86,7 @@ def _inspect(task: InspectionTask) -> InspectionReport:
     try:
         service.registry.check_personal_data()
         service.registry.complete_choreographies()
+        service.registry.resolve_backlogs()
     except (StartupError, TypeError) as error:
         return InspectionReport(contracts, topics, problems, [CheckFinding(f"{task.service}: startup", str(error))])
     return InspectionReport(contracts, topics, problems, [])

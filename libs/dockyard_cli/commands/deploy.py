@@ -56,8 +56,10 @@ def generate_files(
 ) -> None:
     """Generate the Compose file from dockyard.toml, and the Kubernetes manifests or Helm chart if the system has them.
 
-    Run it after you change dockyard.toml, and commit the result. It replaces and removes only files that are marked as
-    generated. Pass --kubernetes or --helm once: they are recorded in dockyard.toml, in the key `extras`.
+    Run it after you change dockyard.toml or a route that sheds load, and commit the result. It imports the services to
+    find those routes. It replaces and removes only files that are marked as generated.
+
+    Pass --kubernetes or --helm once: they are recorded in dockyard.toml, in the key `extras`.
     """
     extras = [name for name, is_requested in {"kubernetes": kubernetes, "helm": helm}.items() if is_requested]
     if check and extras:

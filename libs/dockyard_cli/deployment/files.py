@@ -8,6 +8,7 @@ import msgspec
 import tomlkit
 
 from dockyard_cli.deployment import render
+from dockyard_cli.deployment.gateway_routes import RoutesByService
 from dockyard_cli.errors import translate_write_errors
 from dockyard_cli.system import FILE_NAME, System, SystemFileError
 
@@ -15,11 +16,16 @@ from dockyard_cli.system import FILE_NAME, System, SystemFileError
 Changes = Mapping[Path, str | None]
 
 
-def find_changes(system: System) -> Changes:
+def find_changes(system: System, gateway_routes: RoutesByService | None = None) -> Changes:
     """Return the changes that would bring a system's generated files up to date.
 
+    Args:
+        system: The system.
+        gateway_routes: The routes that shed load, if they are known. By default, the services are imported.
+
     Raises:
-        SystemFileError: If the system has no Dockerfile or cannot be deployed, or a hand-written file is in the way.
+        SystemFileError: If the system has no Dockerfile or cannot be deployed, a service cannot be imported, or a
+            hand-written file is in the way.
     """
     system.check_none_is_embedded()
     if not Path(system.root, system.deploy.dockerfile).is_file():
@@ -27,7 +33,7 @@ def find_changes(system: System) -> Changes:
             f"{system.root} has no {system.deploy.dockerfile}: set `dockerfile` in the table [deploy] of {FILE_NAME}, "
             "or copy the Dockerfile and .dockerignore from a project of `dockyard new project`"
         )
-    return _compare(system)
+    return _compare(system, gateway_routes)
 
 
 def find_changes_to_add(file: Path, extras: Sequence[str]) -> Changes:
@@ -72,10 +78,10 @@ def write_generated_files(system: System) -> list[Path]:
     return apply_changes(_compare(system)) if _read_generated_files(Path(system.root)) else []
 
 
-def _compare(system: System) -> Changes:
+def _compare(system: System, gateway_routes: RoutesByService | None = None) -> Changes:
     root = Path(system.root)
     existing = _read_generated_files(root)
-    wanted = {root / path: text for path, text in render.render_generated_files(system).items()}
+    wanted = {root / path: text for path, text in render.render_generated_files(system, gateway_routes).items()}
     if in_the_way := [path for path in wanted if path.exists() and path not in existing]:
         raise SystemFileError(
             f"{in_the_way[0]} is not marked as generated and would be overwritten: "

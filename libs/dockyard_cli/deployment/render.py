@@ -3,11 +3,13 @@
 import json
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from dockyard_cli.deployment.chart import HelmExpression, default_values, quote_in_chart, when
+from dockyard_cli.deployment.gateway_routes import RoutesByService, find_gateway_routes
 from dockyard_cli.deployment.model import YAML_KEYWORDS, Deployment
 from dockyard_cli.local import postgres
 from dockyard_cli.system import System
@@ -61,13 +63,21 @@ OVERLAYS = {
 }
 
 
-def render_generated_files(system: System) -> dict[str, str]:
-    """Return the text of each generated file, by its path relative to `dockyard.toml`."""
+def render_generated_files(system: System, gateway_routes: RoutesByService | None = None) -> dict[str, str]:
+    """Return the text of each generated file, by its path relative to `dockyard.toml`.
+
+    Without `gateway_routes`, this imports the services to find them.
+    """
     deployment = Deployment.of(system)
     render = _renderer(deployment)
     if not deployment.services:
         # The other files would be invalid. This one tells `dockyard new service` that the project has generated files.
         return {JAEGER: _mark(JAEGER, render(GENERATED[JAEGER]))}
+
+    if gateway_routes is None:
+        gateway_routes = find_gateway_routes(system)
+    render = partial(render, gateway_routes=gateway_routes)
+
     texts = {path: render(template, tls=False) for path, template in GENERATED.items()}
     if not Path(system.root, SEED_POLICY).parent.is_dir():
         del texts[SEED_POLICY]

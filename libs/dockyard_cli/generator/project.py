@@ -46,4 +46,7 @@ def _write_project(root: Path, name: str, framework: Framework, *, samples: bool
     for directory in ("project", "sample" if samples else "empty"):
         write_files({root / path: text for path, text in render_directory(directory, **values).items()})
     write_files(framework.create_files(root))
-    apply_changes(find_changes(System.load(root / FILE_NAME)))
+
+    # No sample service sheds load, so there is no need to import them.
+    system = System.load(root / FILE_NAME)
+    apply_changes(find_changes(system, gateway_routes={}))

@@ -10,7 +10,9 @@ from opentelemetry import trace
 from dockyard import IdempotencyKeyReusedError, InDoubtError, InvalidRequestError
 from dockyard.auth import current_caller
 from dockyard.commands import CommandResult
+from dockyard.resilience import WorkOutcome
 from order.domain import NAIVE, ORDER_ID_PREFIX, TWO_PHASE, Order, OrderRequest, OrderStatus
+from order.limits.admission import slots
 from order.limits.customers import CustomerLimitError
 from order.limits.rate_limit import order_rate
 from order.products.catalogue import catalogue
@@ -90,12 +92,13 @@ async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> Comm
     except CustomerLimitError as error:
         raise error.refusal from None
     except InDoubtError:
-        # The order may have been stored. If it was not, the slot expires.
-        holds_slot = True
+        holds_slot = True  # The order may have been stored.
         raise
     finally:
-        if not holds_slot:
-            service.admission.release(new.order_id)
+        if holds_slot:
+            slots().release_when_settled(new.order_id)
+        else:
+            service.admission.release(new.order_id, WorkOutcome.ABORTED)
 
 
 async def cancel(order_id: str, reason: str, key: str, wait_seconds: float) -> Order:

@@ -235,7 +235,7 @@ def test_a_naive_order_and_a_direct_payment_reject_the_card(harness: Coordinatio
 @pytest.mark.sweep_except("orchestrated")
 @pytest.mark.parametrize("mode", WAITING_MODES)
 def test_waiting_orders_do_not_close_the_shop(harness: CoordinationHarness, mode: str) -> None:
-    # A slot that is not released would expire only after ten minutes.
+    # If waiting orders kept their slots until the stall limit, the ninth would be refused.
     harness.restart("order", orders_in_flight_max="8", order_latency_target_seconds="300")
     try:
         waiting = {}

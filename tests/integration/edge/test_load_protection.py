@@ -9,7 +9,7 @@ from fastapi import Depends, Security
 from prometheus_client import REGISTRY
 
 from dockyard import IdempotencyKey, Service, ServiceSettings, Transaction, authenticate, rate_limit
-from dockyard.errors import OverloadedError, RateLimitedError
+from dockyard.errors import OverloadedError, RateLimitedError, StartupError
 from dockyard.request.metadata import Priority
 from dockyard.resilience import AdmissionController, admit
 from dockyard.resilience.admission_http import priority
@@ -53,7 +53,8 @@ async def test_route_and_servicer_share_a_quota(settings: ServiceSettings) -> No
 async def test_a_replay_uses_its_own_quota_and_needs_no_slot(settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("trips")
     service.admission_control(
-        lambda context: context.admission_controller("trips", capacity=1, latency_seconds_max=300),
+        max_concurrency=1,
+        max_latency_seconds=300,
         reject_early=["POST /trips"],
         pass_replays=True,
     )
@@ -84,13 +85,7 @@ async def test_a_replay_uses_its_own_quota_and_needs_no_slot(settings: ServiceSe
 async def test_each_refused_request_is_counted_once_and_a_replay_is_not(settings: ServiceSettings) -> None:
     service, lags = Service[ServiceSettings]("trips"), {"outbox": 0.0}
     backpressure = Backpressure("counted", {"outbox": 1.0}, lags.get)
-    service.admission_control(
-        lambda context: AdmissionController(
-            "counted", capacity=1, latency_seconds_max=300, clock=ManualClock(), backpressure=backpressure
-        ),
-        reject_early=["POST /early"],
-        pass_replays=True,
-    )
+    service.admission_control(reject_early=["POST /early"], pass_replays=True)
 
     @service.command()
     async def request_trip(tx: Transaction, request: None) -> None: ...
@@ -118,6 +113,9 @@ async def test_each_refused_request_is_counted_once_and_a_replay_is_not(settings
         assert count() == before + 1
 
     async with run(service, settings) as client:
+        service.app.state.admission_controller = AdmissionController(
+            "counted", max_concurrency=1, max_latency_seconds=300, clock=ManualClock(), backpressure=backpressure
+        )
         assert await post("/early", "stored") == (200, 0)
         async with service.admission.slot():
             await check_refusals()
@@ -163,7 +161,8 @@ async def test_admit_holds_a_slot_until_the_request_ends(settings: ServiceSettin
 async def test_declared_controller_sheds_requests(is_early: bool, settings: ServiceSettings) -> None:
     service = Service[ServiceSettings]("trips")
     service.admission_control(
-        lambda context: context.admission_controller("trips", capacity=1, latency_seconds_max=300),
+        max_concurrency=1,
+        max_latency_seconds=300,
         reject_early=["POST /trips"] if is_early else [],
     )
 
@@ -175,3 +174,12 @@ async def test_declared_controller_sheds_requests(is_early: bool, settings: Serv
             rejected = await client.post("/trips", headers={"Idempotency-Key": "new"})
         assert (rejected.status_code, rejected.headers["Retry-After"]) == (429, "1")
         assert (await client.post("/trips")).status_code == 200
+
+
+async def test_a_service_with_an_unknown_backlog_does_not_start(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("trips")
+    service.admission_control(max_lag_seconds={"outbox": 60})
+
+    with pytest.raises(StartupError, match="is not a backlog"):
+        async with run(service, settings):
+            pass

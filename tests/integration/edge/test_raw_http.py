@@ -148,7 +148,7 @@ async def test_a_huge_request_is_rejected_without_being_read(app: FastAPI, start
 
 
 async def test_an_early_rejection_keeps_the_connection_unless_the_body_is_large(app: FastAPI) -> None:
-    controller = AdmissionController("piers", capacity=1, latency_seconds_max=3600, clock=ManualClock())
+    controller = AdmissionController("piers", max_concurrency=1, max_latency_seconds=3600, clock=ManualClock())
     app.state.admission_controller = controller
     install_early_rejection(app, ["POST /v1/piers"])
     huge = get(b"/v1/piers", JSON, b"Content-Length: 200000000", method=b"POST")

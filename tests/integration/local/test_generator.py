@@ -99,7 +99,8 @@ def test_a_new_service_gets_the_deployment_files_that_were_requested(tmp_path: P
     create_project(tmp_path, Framework.parse(GIT_URL), samples=samples)
     file = tmp_path / "dockyard.toml"
     assert not file.with_name("k8s").exists()
-    apply_changes(find_changes_to_add(file, ["kubernetes"]))
+    changed = apply_changes(find_changes_to_add(file, ["kubernetes"]))
+    assert tmp_path / "deploy/gateway/envoy.yaml" not in changed  # `create_project` does not import the samples.
 
     assert tmp_path / "k8s/base/loyalty.yaml" in add_service(file, LOYALTY)
 

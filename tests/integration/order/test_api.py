@@ -104,6 +104,12 @@ async def test_waiting_request_returns_when_a_choreographed_order_is_decided(url
     assert (response.status_code, response.json()["status"]) == (201, "rejected")
 
 
+@pytest.fixture(autouse=True)
+def keep_slots(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a pending order keep its admission slot for the whole test, however slow the machine is."""
+    monkeypatch.setattr("order.limits.admission.MAX_STALL_SECONDS", 3600)
+
+
 async def test_decision_on_another_replica_wakes_the_waiter_and_frees_its_slot(url: str) -> None:
     async with (
         serve_order_service(url, orders_in_flight_max=1, order_latency_target_seconds=300) as (http, _),

@@ -1,19 +1,26 @@
 """Tests of placing an order in unusual conditions: late retries, cancelled requests, hanging reads and full queues."""
 
 import asyncio
+from contextlib import suppress
 from typing import Any
 
 import pytest
+from prometheus_client import REGISTRY
 
+from dockyard import InDoubtError
 from dockyard.handlers.executor import Executor
 from dockyard.idempotency.key_purge import start_key_purge
+from dockyard.resilience import WorkOutcome
 from order.api import ordering
 from order.checkout import naive
 from order.checkout.coordinator import sagas
 from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
+from order.limits import admission
+from order.service import OrderSettings
+from order.write.commands import place_order
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import ADDRESS, MIGRATIONS, OrderHarness, open_orders
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 
 async def place(key: str, wait_seconds: float = 0) -> Order:
@@ -58,6 +65,48 @@ async def test_a_request_that_is_cancelled_while_queued_frees_its_slot(
 
     placed = await place("next")
     assert list(orders.service.admission.in_flight) == [placed.id]
+
+
+@pytest.mark.parametrize("commit", ["succeeds", "is in doubt and stored", "is in doubt and lost"])
+async def test_an_order_frees_its_slot_when_it_ends_or_stalls(
+    make_database: DatabaseFactory, monkeypatch: pytest.MonkeyPatch, commit: str
+) -> None:
+    execute = place_order.execute
+
+    async def execute_in_doubt(*arguments: Any, **options: Any) -> None:
+        if "stored" in commit:
+            await execute(*arguments, **options)
+        raise InDoubtError("the connection was lost during the commit")
+
+    async def is_free() -> bool:
+        return not orders.service.admission.in_flight
+
+    monkeypatch.setattr(admission, "MAX_STALL_SECONDS", 3600 if "stored" in commit else 1)
+    if "doubt" in commit:
+        monkeypatch.setattr(place_order, "execute", execute_in_doubt)
+
+    async with open_orders(await make_database("order", MIGRATIONS), background_tasks=True) as orders:
+        with suppress(InDoubtError):
+            await place("key")
+        (order_id,) = orders.service.admission.in_flight
+
+        if "stored" in commit:
+            await orders.confirm(str(order_id))
+        await until(is_free)
+
+
+async def test_one_customers_stuck_orders_leave_room_at_the_lowest_limit(orders: OrderHarness) -> None:
+    controller = orders.service.admission
+    for key in range(30):
+        await controller.acquire(key)
+        await work_for(0.001 * key)  # A timeout that is much shorter than the earlier ones would not count.
+        controller.release(key, WorkOutcome.TIMED_OUT)
+    assert REGISTRY.get_sample_value("dockyard_concurrency_limit", {"component": "orders"}) == admission.MIN_CONCURRENCY
+
+    for number in range(OrderSettings.model_fields["unfinished_orders_max"].default):
+        await place(f"stuck-{number}")
+
+    await controller.acquire("the order of another customer")
 
 
 async def test_the_last_known_state_is_returned_if_the_reload_after_a_wait_hangs(

@@ -4,17 +4,21 @@ import asyncio
 
 import pytest
 
-from dockyard.errors import OverloadedError
-from dockyard.resilience.admission import OVERLOAD_QUEUE_SHARE, OVERLOAD_WINDOW_SECONDS, AdmissionController
+from dockyard.errors import OverloadedError, UnavailableError
+from dockyard.request.metadata import RequestMetadata, set_request_metadata
+from dockyard.resilience.admission import (
+    OVERLOAD_QUEUE_SHARE,
+    OVERLOAD_WINDOW_SECONDS,
+    QUIET_SECONDS,
+    AdmissionController,
+)
 from dockyard.resilience.backpressure import Backpressure
-from dockyard.resilience.concurrency_limit import EXPIRY_FACTOR, LATENCY_TOLERANCE, LIMIT_MIN, SAMPLES_MIN
-from dockyard.telemetry.metrics import IN_FLIGHT
+from dockyard.resilience.concurrency_limit import EXPIRY_FACTOR, INITIAL_LIMIT, WorkOutcome
 from tests.fakes.client_task_group import ClientTaskGroup
 from tests.fakes.manual_clock import ManualClock
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 QUEUE_MAX = 40
-NO_LOAD_SECONDS = 0.001
 
 
 class AdmissionControllerHarness(ClientTaskGroup):
@@ -28,8 +32,8 @@ class AdmissionControllerHarness(ClientTaskGroup):
         self.lags: dict[str, float] = {}
         self.controller = AdmissionController(
             "orders",
-            capacity=LIMIT_MIN + QUEUE_MAX,
-            latency_seconds_max=queue_timeout_seconds,
+            max_concurrency=INITIAL_LIMIT + QUEUE_MAX,
+            max_latency_seconds=queue_timeout_seconds,
             clock=self.clock,
             backpressure=Backpressure("orders", {"outbox": 1.0}, self.lags.get),
         )
@@ -37,12 +41,7 @@ class AdmissionControllerHarness(ClientTaskGroup):
         self.rejected: list[str] = []
 
     async def fill(self) -> None:
-        # A known no-load latency, so that rejections do not start a probe.
-        for key in range(SAMPLES_MIN):
-            await self.controller.acquire(key)
-            self.clock.advance(NO_LOAD_SECONDS)
-            self.controller.release(key, sample=True)
-        for key in range(LIMIT_MIN):
+        for key in range(INITIAL_LIMIT):
             await self.controller.acquire(key)
 
     async def arrive(self, *keys: str) -> list["asyncio.Task[None]"]:
@@ -52,7 +51,7 @@ class AdmissionControllerHarness(ClientTaskGroup):
 
     async def release(self, count: int) -> None:
         for key in list(self.controller.in_flight)[:count]:
-            self.controller.release(key)
+            self.controller.release(key, WorkOutcome.ABORTED)
         await self.run_until_idle()
 
     async def _request(self, key: str) -> None:
@@ -87,38 +86,61 @@ async def test_a_full_queue_rejects_at_once() -> None:
 
 
 async def test_the_queue_is_short_until_the_overload_is_over() -> None:
-    short = int(OVERLOAD_QUEUE_SHARE * LIMIT_MIN)
+    short = int(OVERLOAD_QUEUE_SHARE * INITIAL_LIMIT)
     async with AdmissionControllerHarness() as service:
         await service.fill()
         await service.arrive(*keys("first", QUEUE_MAX), "extra")
-        await service.release(QUEUE_MAX)
+        await service.release(QUEUE_MAX // 2)
+        await service.release(QUEUE_MAX // 2)
         await service.arrive(*keys("second", short), "late")
         assert service.rejected == ["extra", "late"]
 
         service.clock.advance(OVERLOAD_WINDOW_SECONDS)
-        await service.arrive(*keys("third", QUEUE_MAX + LIMIT_MIN - short))
+        await service.arrive(*keys("third", QUEUE_MAX - short))
         assert service.rejected == ["extra", "late"]
 
 
-async def test_an_expired_slot_goes_to_a_queued_request() -> None:
+async def test_slow_work_keeps_its_slot_and_only_work_that_hangs_loses_it() -> None:
+    async with AdmissionControllerHarness(queue_timeout_seconds=100) as service:
+        await service.fill()
+        service.clock.advance(100 * (EXPIRY_FACTOR - 1))
+        await service.arrive("a")
+        assert service.admitted == []
+
+        service.clock.advance(100)
+        await service.arrive("b")
+        assert sorted(service.admitted) == ["a", "b"]
+
+
+async def test_the_beginning_of_each_overload_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async with AdmissionControllerHarness() as service:
         await service.fill()
-        (request,) = await service.arrive("a")
-        service.clock.advance(2 * EXPIRY_FACTOR * LATENCY_TOLERANCE * NO_LOAD_SECONDS)
-        await asyncio.wait_for(request, WAIT_TIMEOUT_SECONDS)
+        await service.arrive(*keys("queued", QUEUE_MAX))
+        for _ in range(5):
+            await service.arrive("extra")
+            service.clock.advance(QUIET_SECONDS / 2)
+        (record,) = map(vars, caplog.records)
+        assert (record["limit"], record["latency_seconds"]) == (INITIAL_LIMIT, 0)
+
+        service.clock.advance(QUIET_SECONDS)
+        await service.arrive("extra")
+        assert len(caplog.records) == 2
+
+
+async def test_a_request_whose_deadline_has_passed_in_the_queue_is_not_begun() -> None:
+    async def request() -> None:
+        set_request_metadata(RequestMetadata(deadline=0))
+        with pytest.raises(UnavailableError, match="deadline"):
+            await service.controller.acquire("late")
+
+    async with AdmissionControllerHarness() as service:
+        await service.fill()
+        late = service.spawn(request())
+        await service.arrive("a")
+        await service.release(1)
+        await late
+
         assert service.admitted == ["a"]
-
-
-async def test_the_in_flight_metric_of_an_idle_service_leaves_out_expired_slots() -> None:
-    def in_flight() -> float:
-        return sum(sample.value for metric in IN_FLIGHT.collect() for sample in metric.samples)
-
-    IN_FLIGHT.clear()
-    async with AdmissionControllerHarness() as service:
-        await service.fill()
-        assert in_flight() == len(service.controller.in_flight) > 0
-        service.clock.advance(2 * EXPIRY_FACTOR * LATENCY_TOLERANCE * NO_LOAD_SECONDS)
-        assert in_flight() == 0
 
 
 async def test_a_request_that_waits_too_long_is_rejected() -> None:

@@ -1,17 +1,18 @@
 """Tests of request priorities, load shedding and rate limits on the routes of an HTTP application."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from typing import Annotated
 
 import httpx
 import pytest
 import pytest_asyncio
-from fastapi import APIRouter, Depends, Header
+from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, Security
 
 from dockyard.http.app import create_app
 from dockyard.request.metadata import Priority, current_request
-from dockyard.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
-from dockyard.resilience.admission_http import install_early_rejection, priority, rate_limit
+from dockyard.resilience.admission import DEFAULT_MAX_CONCURRENCY, OVERLOAD_WINDOW_SECONDS, AdmissionController
+from dockyard.resilience.admission_http import admit, install_early_rejection, priority, rate_limit
 from dockyard.resilience.rate_limiter import LocalRateLimiter
 from tests.fakes.manual_clock import ManualClock
 
@@ -31,7 +32,7 @@ def clock() -> ManualClock:
 
 @pytest.fixture
 def controller(clock: ManualClock) -> AdmissionController:
-    return AdmissionController("transfers", capacity=1, latency_seconds_max=3600, clock=clock)
+    return AdmissionController("transfers", max_concurrency=1, max_latency_seconds=3600, clock=clock)
 
 
 @pytest_asyncio.fixture
@@ -103,3 +104,54 @@ async def test_each_key_has_its_own_quota(client: httpx.AsyncClient) -> None:
 def test_an_invalid_policy_is_rejected_when_the_route_is_declared(policy: str) -> None:
     with pytest.raises(ValueError, match="100/10s"):
         rate_limit(policy)
+
+
+async def test_admit_sheds_load_on_a_plain_application() -> None:
+    app = FastAPI()
+    may_finish = asyncio.Event()
+
+    @app.get("/reports", dependencies=[Depends(admit)])
+    async def render() -> None:
+        await may_finish.wait()
+
+    async with (
+        httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank") as client,
+        asyncio.TaskGroup() as group,
+    ):
+        requests = [group.create_task(client.get("/reports")) for _ in range(DEFAULT_MAX_CONCURRENCY + 1)]
+        finished, _ = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
+        may_finish.set()
+        responses = await asyncio.gather(*requests)
+
+    refused = finished.pop().result()
+    assert (refused.status_code, refused.headers["Retry-After"], refused.headers["Load-Shed"]) == (429, "1", "1")
+    assert {response.status_code for response in responses} == {200, 429}
+
+
+async def test_only_the_concurrency_limit_marks_its_refusals(
+    client: httpx.AsyncClient, controller: AdmissionController
+) -> None:
+    await controller.acquire("the only slot")
+    shed = await client.get("/transfers")
+    *_, over_quota = [await client.get("/by-address") for _ in range(3)]
+
+    assert (shed.status_code, shed.headers.get("Load-Shed")) == (429, "1")
+    assert (over_quota.status_code, over_quota.headers.get("Load-Shed")) == (429, None)
+
+
+async def test_a_request_holds_one_slot_and_its_background_task_none() -> None:
+    app = FastAPI(dependencies=[Depends(admit)])
+    counts = []
+
+    async def count_slots() -> None:
+        counts.append(len(app.state.admission_controller.in_flight))
+
+    @app.get("/reports", dependencies=[Security(admit, scopes=["staff"])])
+    async def render(tasks: BackgroundTasks) -> None:
+        await count_slots()
+        tasks.add_task(count_slots)
+
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank") as client:
+        await client.get("/reports")
+
+    assert counts == [1, 0]

@@ -1,48 +1,71 @@
-"""Unit tests of the adaptive concurrency limit. `tests/simulation/test_concurrency_limit.py` tests it under load."""
+"""Tests of what the end of a request teaches the limit. `tests/simulation` tests the limit under load."""
 
-import math
+import asyncio
+from contextlib import nullcontext, suppress
 
-from dockyard.resilience.concurrency_limit import LIMIT_MIN, PROBE_SECONDS_MAX, SAMPLES_MIN, AdaptiveConcurrencyLimit
+import httpx
+import pytest
+from fastapi import HTTPException
+from prometheus_client import REGISTRY
+
+from dockyard.errors import HandlerTimeoutError, NotFoundError
+from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.concurrency_limit import INITIAL_LIMIT, MIN_ROUND_SAMPLES
 from tests.fakes.manual_clock import ManualClock
 
-NO_LOAD_SECONDS, BATCH_SECONDS = 0.02, 0.3
+
+class SerialRequests:
+    def __init__(self) -> None:
+        self._clock = ManualClock()
+        self._controller = AdmissionController("serial", clock=self._clock, min_concurrency=3)
+
+    async def run_round(self, seconds: float, error: BaseException | None = None) -> float | None:
+        """Run one round of requests, which raise `error` if there is one, and return the new limit."""
+        for _ in range(MIN_ROUND_SAMPLES):
+            with suppress(type(error)) if error else nullcontext():
+                async with self._controller.slot():
+                    self._clock.advance(seconds)
+                    if error:
+                        raise error
+        return REGISTRY.get_sample_value("dockyard_concurrency_limit", {"component": "serial"})
 
 
-def test_the_first_work_of_a_batch_is_not_a_no_load_sample() -> None:
-    """Check that the concurrency limit does not treat the first request of a burst as a no-load latency sample.
-
-    That request starts with nothing else in flight. Counting it would raise the latency target, and the limit with it.
-    """
-    clock = ManualClock()
-    limit = AdaptiveConcurrencyLimit(limit_max=500, latency_seconds_max=60, clock=clock)
-    for key in range(SAMPLES_MIN):
-        limit.start(key)
-        clock.advance(NO_LOAD_SECONDS)
-        limit.finish(key, sample=True)
-
-    for _ in range(100):
-        clock.advance(0.001)
-        while limit.has_free_slot():
-            limit.start(len(limit.in_flight))
-            clock.advance(0.0001)
-        clock.advance(BATCH_SECONDS)
-        for started in list(limit.in_flight):
-            limit.finish(started, sample=True)
-
-    assert limit.limit == LIMIT_MIN
+def translated_timeout() -> HTTPException:
+    error = HTTPException(503)
+    error.__context__ = TimeoutError()
+    return error
 
 
-def test_a_probe_that_gets_few_samples_is_not_repeated_soon() -> None:
-    clock = ManualClock()
-    limit = AdaptiveConcurrencyLimit(limit_max=500, latency_seconds_max=60, clock=clock)
-    probing_rounds = 0
-    for _ in range(50):
-        limit.probe_if_stale()
-        probing_rounds += limit.limit < LIMIT_MIN
-        while limit.has_free_slot():
-            limit.start(len(limit.in_flight))
-        clock.advance(BATCH_SECONDS)
-        for started in list(limit.in_flight):
-            limit.finish(started, sample=True)
+@pytest.mark.parametrize(
+    "error",
+    [
+        TimeoutError(),
+        asyncio.CancelledError(),
+        httpx.PoolTimeout("no connection"),
+        HandlerTimeoutError("too slow"),
+        HTTPException(504),
+        ExceptionGroup("tasks", [TimeoutError()]),
+        translated_timeout(),
+    ],
+    ids=repr,
+)
+async def test_timeouts_lower_the_limit_to_its_minimum_and_successes_restore_it(error: BaseException) -> None:
+    requests = SerialRequests()
 
-    assert probing_rounds == math.ceil(PROBE_SECONDS_MAX / BATCH_SECONDS)
+    assert [await requests.run_round(0.5, error) for _ in range(5)] == [16, 8, 4, 3, 3]
+    assert await requests.run_round(0.001) == INITIAL_LIMIT
+
+
+@pytest.mark.parametrize("error", [NotFoundError("no such trip"), HTTPException(400), KeyError("a bug")], ids=repr)
+async def test_quick_errors_neither_lower_nor_raise_the_limit(error: Exception) -> None:
+    requests = SerialRequests()
+    lowered = await requests.run_round(0.5, TimeoutError())
+
+    assert await requests.run_round(0.001, error) == lowered
+
+
+async def test_a_client_cannot_lower_the_limit_with_very_short_deadlines() -> None:
+    requests = SerialRequests()
+    await requests.run_round(0.1)
+
+    assert await requests.run_round(0.001, TimeoutError()) == INITIAL_LIMIT
