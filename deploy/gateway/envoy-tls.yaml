@@ -158,11 +158,12 @@ static_resources:
                       success_criteria: {http_criteria: {http_success_status: [{start: 100, end: 599}]}}
                       sampling_window: 5s
                       # Per worker thread. Below this rate, the service can afford to refuse requests itself.
-                      rps_threshold: {default_value: 20, runtime_key: admission.rps_threshold}
+                      rps_threshold: {default_value: 10, runtime_key: admission.rps_threshold}
                       # By Envoy's formula, about twice the service's capacity passes at 10 times its capacity.
                       sr_threshold: {default_value: {value: 90}, runtime_key: admission.sr_threshold}
                       aggression: {default_value: 3, runtime_key: admission.aggression}
-                      max_rejection_probability: {default_value: {value: 90}, runtime_key: admission.max_rejection_probability}
+                      # If too little passes, the service stops shedding, and the gateway then lets the whole flood in again.
+                      max_rejection_probability: {default_value: {value: 80}, runtime_key: admission.max_rejection_probability}
                   - name: mark-shed-status
                     disabled: true
                     typed_config:

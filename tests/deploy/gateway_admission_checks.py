@@ -113,7 +113,7 @@ def test_errors_without_the_mark_cause_no_refusal(client: httpx.Client) -> None:
 
 
 def test_shedding_at_low_traffic_causes_no_refusal(client: httpx.Client) -> None:
-    assert not any(is_refused(client.post("/orders", headers=SHED)) for _ in range(50))
+    assert not any(is_refused(client.post("/orders", headers=SHED)) for _ in range(30))
 
 
 def test_the_gateway_opens_again_after_a_flood(client: httpx.Client) -> None:
