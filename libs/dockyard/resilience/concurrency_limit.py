@@ -215,6 +215,9 @@ class AdaptiveConcurrencyLimit:
     def _grow(self, measured: _Measurement, ratio: float) -> float:
         self._slow_round = None
         if self._round.has_reached_limit:
+            if self._is_shedding and not self._no_load_seconds:
+                # New slots fill at once. After one lucky round, a full step would make all of the next round late.
+                ratio = math.sqrt(ratio)
             return max(self._limit * min(ratio, MAX_GROWTH), self._limit + MIN_GROWTH_SLOTS)
 
         # Even a single worker would finish this much work on target, so a limit that was lowered can recover.
