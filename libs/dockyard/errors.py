@@ -234,15 +234,24 @@ class VersionConflictError(UnavailableError):
     Attributes:
         row: Names the table's row or the aggregate.
         read_hash: A hash of the values that were read from a table's row.
+        lock_query: A SQLAlchemy statement that locks the table's row.
     """
 
     default_code = "version-conflict"
 
-    def __init__(self, message: str, *, row: str = "", read_hash: int | None = None, **kwargs: Any) -> None:
+    def __init__(
+        self, message: str, *, row: str = "", read_hash: int | None = None, lock_query: Any = None, **kwargs: Any
+    ) -> None:
         super().__init__(message, **kwargs)
         self.row = row
         self.read_hash = read_hash
+        self.lock_query = lock_query
 
+
+# The error code of an invocation that has waited too long for its turn.
+QUEUE_TIMEOUT = "queue-timeout"
+# The codes of an attempt that has only waited for other work, or has lost against it. Such an attempt does not count.
+BUSY_CODES = frozenset({QUEUE_TIMEOUT, LockTimeoutError.default_code, VersionConflictError.default_code})
 
 # How long work that this release cannot decode or does not know waits for another release, before its failures count.
 ROLLOUT_WAIT_SECONDS = 600.0

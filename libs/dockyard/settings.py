@@ -297,8 +297,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=3,
         ge=0.1,
         le=3600,
-        description="How long a frozen replica keeps its locks. It does not limit a handler, whose transaction is kept"
-        " alive.",
+        description="How long a frozen replica keeps its locks. It does not limit a handler, unless code blocks"
+        " the event loop for this long.",
     )
     shutdown_delay_seconds: float = Field(
         default=0,

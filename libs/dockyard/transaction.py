@@ -76,6 +76,7 @@ class Transaction:
         Before it updates or deletes a row that was read without a lock, it locks the row and compares all loaded
         columns. After a conflict, the handler runs again in a new transaction. The check does not cover raw SQL, or a
         decision based on a row that is not written. Use `with_for_update` for those, and for a busy row.
+        Lock a row when you first read it: a change between the read and the lock is a conflict too.
 
         Rolling back `session.begin_nested()` undoes only SQL. It keeps timers, and published and recorded events.
         """
@@ -206,7 +207,16 @@ class Transaction:
         self.unit.defer(_ConnectionWriter(writer), item)
 
     def after_commit(self, callback: Callable[[], object]) -> None:
-        """Call `callback` once the transaction has committed. A crash can prevent that, so use it for hints."""
+        """Call `callback` once the transaction has committed. A crash can prevent that, so use it for hints.
+
+        Raises:
+            TypeError: If `callback` is an `async def` function, which nothing would await.
+        """
+        if inspect.iscoroutinefunction(callback):
+            raise TypeError(
+                "an `after_commit` callback must be a plain function; to call another system after the commit,"
+                " publish an event for a `service.subscribe_external` handler"
+            )
         if self.unit.is_closed:
             raise RuntimeError(TRANSACTION_ENDED)
         self.unit.after_commit(callback)

@@ -360,7 +360,8 @@ def _describe_problem(subject: str, attempts: Sequence[AttemptEntry], progress: 
     if is_skipped_by_operator:
         return ""
     has_responded = last.message.partition(":")[0] not in NO_RESPONSE_CODES
-    problem = PROBLEMS[last.kind] if has_responded else "is not responding"
+    kind = FaultKind.IN_DOUBT if last.is_own_failure else last.kind
+    problem = PROBLEMS[kind] if has_responded else "is not responding"
     count = "1 attempt" if len(attempts) == 1 else f"{len(attempts)} attempts"
     return f"{subject} {problem}, {'at least ' if progress.unreachable else ''}{count}"
 

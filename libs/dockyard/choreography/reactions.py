@@ -23,6 +23,7 @@ from sqlalchemy import text
 from dockyard.choreography.declarations import Choreography, ChoreographyStep
 from dockyard.choreography.deferred_events import DeferredEvent, read_deferred, store_deferred, take_deferred
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import (
@@ -163,7 +164,7 @@ class Reaction:
     def _build_request(self, event: object) -> object:
         """Build the action's request, and raise `InvalidRequestError` if a coordinator could not have sent it."""
         try:
-            request = self.request(event) if self.request else event
+            request = self.request(copy_input(event)) if self.request else event
         except pydantic.ValidationError as error:
             # Pydantic's own message quotes the input, which may be sensitive.
             raise InvalidRequestError(f"the event does not yield a valid {error.title}") from None
@@ -190,7 +191,7 @@ class Reaction:
             publish_failure(tx, self.choreography, self.step.rejected, outcome.code, outcome.message)
         elif isinstance(outcome, PendingError):  # The outside system has responded that it decides later.
             if self.pending and self.step.pending:
-                publish(tx, self.choreography, self.step.pending, self.pending(tx, trigger, outcome))
+                publish(tx, self.choreography, self.step.pending, self.pending(tx, trigger, copy_input(outcome)))
         elif isinstance(outcome, Exception):
             raise outcome
         else:
@@ -217,7 +218,7 @@ class Reaction:
         return f"{topic.name}:{topic.codec(event_type).name}"
 
     def _has_expired(self, received: ReceivedEvent) -> bool:
-        seconds = self.expires_after(received.event) if self.expires_after else None
+        seconds = self.expires_after(copy_input(received.event)) if self.expires_after else None
         return seconds is not None and received.delivery.age_seconds >= seconds
 
     async def _find_purged_ids(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> set[str]:

@@ -20,6 +20,7 @@ from dockyard.choreography.tracked_rows import ABORTED, ENDED, PARKED, WAITING
 from dockyard.choreography.unread_answers import UnreadAnswers
 from dockyard.clock import is_sortable_id, min_id_at
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
 from dockyard.db.purge import SECONDS_PER_DAY
@@ -277,7 +278,7 @@ class ChoreographyTracker:
 
     def _describe_event(self, event: object) -> str:
         try:
-            return str(self._describe(event))
+            return str(self._describe(copy_input(event)))
         except Exception as error:  # noqa: BLE001  (a bug in a label must not stop the choreography)
             return f"`describe` raised {type(error).__name__}"
 

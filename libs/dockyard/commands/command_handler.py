@@ -11,6 +11,7 @@ from sqlalchemy import text
 
 from dockyard.batching.cohorts import CohortScheduler
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.transaction_guard import refuse_inside_transaction
 from dockyard.errors import RequestInProgressError
@@ -132,7 +133,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         """Run the command, and return the handler's result once it has committed.
 
         Args:
-            request: Passed to the handler.
+            request: Each run of the handler gets its own copy, so it must be data, and not a mapped object.
             *arguments: None. A command takes no `tx`, because it has its own transaction.
             key: The client's idempotency key. A later request from the same caller with the same key gets the first
                 one's result or `RejectedError`, and the handler does not run. Any other error leaves the key unused.
@@ -148,6 +149,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
             UnavailableError: If nothing was committed. Retry.
             InDoubtError: If the outcome is unknown. Retry with the same key.
             RuntimeError: If the caller is inside a transaction. Write `await command.function(tx, request)` there.
+            TypeError: If the request cannot be copied. Nothing has run.
             Exception: Whatever the handler raised. Its writes were discarded.
         """
         if arguments:
@@ -166,7 +168,8 @@ class CommandHandler(Generic[RequestT, ResultT]):
         remedy = f"write `await {name}.function(tx, request)`, or run it after the commit with `tx.schedule`"
         refuse_inside_transaction(f"await the command {name}", remedy)
         with ensure_trace(f"command {self.name}"):
-            return await self._execute_once(request, key, fingerprint)
+            # The caller may change its own object while the command waits.
+            return await self._execute_once(copy_input(request), key, fingerprint)
 
     async def _execute_once(self, request: RequestT, key: str | None, fingerprint: object) -> CommandResult[ResultT]:
         if key is None:
@@ -255,7 +258,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
     async def _submit(self, queued: _CommandRequest) -> CommandResult[ResultT]:
         executor = self._get_context().get(self._create_executor)
         try:
-            key = self._ordering_key(queued.request) if self._ordering_key else None
+            key = self._ordering_key(copy_input(queued.request)) if self._ordering_key else None
             outcome = await executor.submit(queued, key=key)
         finally:
             report_command(is_replay=queued.is_replay)
@@ -282,7 +285,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         return list((await run_once(unit, requests, partial(self._plan, unit), load)).values())
 
     async def _load(self, unit: UnitOfWork, group: Sequence[_CommandRequest]) -> object:
-        requests = [queued.request for queued in group]
+        requests = [copy_input(queued.request) for queued in group]
         return await self._prefetch(Transaction(unit), requests) if self._prefetch else None
 
     async def _plan(
@@ -298,7 +301,7 @@ class CommandHandler(Generic[RequestT, ResultT]):
         return plans
 
     async def _invoke(self, unit: UnitOfWork, queued: _CommandRequest) -> StoredResult:
-        result = await self.function(Transaction(unit, queued.key, self.name), queued.request)
+        result = await self.function(Transaction(unit, queued.key, self.name), copy_input(queued.request))
         return encode_result(name_of(self.function), result, self._result_codec)
 
 

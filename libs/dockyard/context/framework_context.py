@@ -55,10 +55,13 @@ class FrameworkContext(ServiceContext):
             settings.timeouts.database_margin_seconds,
         )
         open_pool, application = partial(Database, settings.database_url, timeouts=timeouts), f"dockyard-{name}"
-        database = open_pool(settings.database_pool_size, application)
-        short_lock = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
-        self.short_lock_database = open_pool(SHORT_LOCK_POOL_SIZE, application, timeouts=short_lock, pool="short_lock")
         self.reserved_database = open_pool(RESERVED_POOL_SIZE, application, pool="reserved", cache_plans=True)
+        open_handler_pool = partial(open_pool, observer=self.reserved_database)
+        database = open_handler_pool(settings.database_pool_size, application)
+        short_lock = replace(timeouts, lock_seconds=SHORT_LOCK_TIMEOUT_SECONDS)
+        self.short_lock_database = open_handler_pool(
+            SHORT_LOCK_POOL_SIZE, application, timeouts=short_lock, pool="short_lock"
+        )
         self.cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
         for pool in (database, self.short_lock_database, self.reserved_database, self.cluster_database):
             lifecycle.exit_stack.push_async_callback(pool.close)

@@ -11,6 +11,7 @@ from dockyard.auth.grpc_guards import peer_metadata
 from dockyard.batching.batcher import Batcher
 from dockyard.clock import Clock, IdGenerator
 from dockyard.cluster.membership import ClusterMembership
+from dockyard.context.inputs import copy_input
 from dockyard.context.safeguards import Safeguards
 from dockyard.db.database import Database
 from dockyard.errors import StartupError
@@ -147,11 +148,15 @@ class ServiceContext:
             name: The name in metrics and error messages.
             handler: Returns a result or an exception for each item, in order. If it raises `UnavailableError` or
                 `InDoubtError`, all items fail. After any other error, it runs again on each half of the batch, so it
-                must not have committed anything.
+                must not have committed anything. Each run gets its own copies of the items.
             batch_size_max: The most items in a batch.
             key: Returns an item's key. Items with the same key run in order, in separate batches.
         """
-        batcher: Batcher[ItemT, T] = Batcher(name, handler, batch_size_max=batch_size_max, key=key)
+
+        async def handle_copies(items: Sequence[ItemT]) -> Sequence[T | Exception]:
+            return await handler([copy_input(item) for item in items])
+
+        batcher: Batcher[ItemT, T] = Batcher(name, handle_copies, batch_size_max=batch_size_max, key=key)
         self.on_drain(batcher.drain)
         return batcher.submit
 

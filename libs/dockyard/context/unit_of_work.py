@@ -1,6 +1,7 @@
 """The unit of work: one database transaction with buffered writes, and callbacks that run after its commit."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
@@ -36,6 +37,7 @@ class UnitOfWork:
         group_timing: For the transaction of a group of invocations, the time limits of their handlers.
         is_exclusive: True if the transaction exists for one invocation, and is rolled back if that is refused.
         refusals: The errors with which functions, by name, refused this work in a transaction that was rolled back.
+        lock_deadline: The monotonic time at which a handler that waits for a lock is given up, for its caller's sake.
     """
 
     def __init__(self, context: FrameworkContext, connection: Connection) -> None:
@@ -48,6 +50,7 @@ class UnitOfWork:
         self.group_timing: GroupTiming | None = None
         self.is_exclusive = False
         self.refusals: Mapping[str, DockyardError] = {}
+        self.lock_deadline = math.inf
         self._deferred: dict[Writer[Any], list[Any]] = {}
 
     def defer(self, writer: Writer[T], item: T) -> None:

@@ -1,7 +1,7 @@
 """A wrapper of one pooled database connection that runs both ORM queries and prepared SQL in a transaction."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from types import MappingProxyType
 from typing import Any, NoReturn, cast
@@ -15,7 +15,8 @@ from dockyard.clock import SystemClock
 from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import DATABASE_ERRORS, ConnectionLostError, is_connection_lost, is_pool_stale
-from dockyard.db.session import IS_QUERY, RETURNS_OBJECTS, HandlerSession
+from dockyard.db.lost_updates import IS_QUERY
+from dockyard.db.session import RETURNS_OBJECTS, HandlerSession
 from dockyard.db.transaction_guard import TransactionGuard, refuse_leftover_task
 from dockyard.errors import InDoubtError
 from dockyard.telemetry import metrics
@@ -51,15 +52,26 @@ class Connection:
         guard: Keeps the code in the transaction from committing by itself, for the framework's own use.
         raw_statement_count: The number of statements that were neither ORM queries nor flushes, and may have written.
         keep_alive_seconds: How often `keep_alive` must be called.
+        was_blocked: True if the latest statement waited for another transaction's lock when that was last checked.
+        has_paused: True if the open transaction has begun no statement for as long as the server lets it be idle.
     """
 
     def __init__(
-        self, pooled: AsyncConnection, on_stale: Callable[[], None], settings_sql: str, idle_seconds_max: float
+        self,
+        pooled: AsyncConnection,
+        on_stale: Callable[[], None],
+        settings_sql: str,
+        idle_seconds_max: float,
+        is_blocked: Callable[["asyncpg.Connection[Any]"], Awaitable[bool]] | None = None,
     ) -> None:
         assert pooled.sync_connection is not None
         self.guard = TransactionGuard()
         self.raw_statement_count = 0
         self.keep_alive_seconds = idle_seconds_max / 4
+        self.was_blocked = False
+        self.has_paused = False
+        self._max_idle_seconds = idle_seconds_max
+        self._is_blocked = is_blocked
         self._pooled = pooled
         self._sync = pooled.sync_connection
         self._dbapi = cast(Any, self._sync.connection.dbapi_connection)
@@ -85,8 +97,7 @@ class Connection:
 
         It is flushed before each `execute`, `scalar` or `count` and before the commit. `session.commit()` only flushes.
         After `session.rollback()` nothing more can be written; use `session.begin_nested()` to undo only a part.
-        A query with `with_for_update` refreshes the objects that it locks. `Transaction.session` describes the check
-        of the others.
+        `Transaction.session` describes the check for lost updates.
         """
         if self._session is None:
             self._join_sqlalchemy()
@@ -145,15 +156,26 @@ class Connection:
     async def keep_alive(self) -> None:
         """Send an empty statement if the transaction has been idle for a while, so that the server does not end it.
 
-        A frozen process sends none, so the server soon releases its locks.
+        A frozen process sends none, so the server soon releases its locks. If a statement is still running instead,
+        this updates `was_blocked`.
         """
-        if _monotonic() - self._used_at < self.keep_alive_seconds or self._is_streaming or not self._is_in_use():
+        if _monotonic() - self._used_at < self.keep_alive_seconds:
             return
-        async with self._driver_lock:
-            # A running statement makes this fail harmlessly. The handler meets any other error at its next statement.
-            with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError, OSError):
-                await self._driver.execute("SELECT")
-        self._used_at = _monotonic()
+        self.note_use()
+        if self._is_streaming or not self._is_in_use():
+            return
+
+        if await self._ping():
+            self.was_blocked = False
+        else:
+            await self.check_blocked()
+
+    async def check_blocked(self) -> bool:
+        """Ask the server, on another connection, whether this one waits for another transaction's lock."""
+        if self._is_blocked is None or not self._is_in_use():
+            return False
+        self.was_blocked = await self._is_blocked(self._driver)
+        return self.was_blocked
 
     async def interrupt(self, task: "asyncio.Task[Any]", seconds_max: float) -> None:
         """Cancel a task that uses the connection, wait briefly for it and its statement to end, and then terminate.
@@ -294,12 +316,34 @@ class Connection:
         If the task was cancelled, the connection is closed instead, so that the task does not wait for the server.
         """
         self._refuse_statements()
+        self.note_use()
         if isinstance(error, Exception) and self._has_begun and not self.is_closed:
             with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError):
                 await self._send("ROLLBACK")
                 self._has_begun = False
         if self._has_begun or self.is_closed or not isinstance(error, Exception):
             await self.terminate()
+
+    async def _ping(self) -> bool:
+        """Send an empty statement, or return False if another statement is running."""
+        async with self._driver_lock:
+            try:
+                await self._driver.execute("SELECT")
+            except asyncpg.InterfaceError:
+                return False
+            except (*DATABASE_ERRORS, OSError) as error:  # The handler meets it at its next statement.
+                if is_connection_lost(error):
+                    self._driver.terminate()
+                self._used_at = _monotonic()  # The wait for a server that is down was no pause.
+        return True
+
+    def note_use(self) -> None:
+        """Record that the process is attending to the connection, and update `has_paused`."""
+        now = _monotonic()
+        has_idle_limit = self._has_begun and not self._is_streaming and not self._driver_lock.locked()
+        if has_idle_limit and now - self._used_at >= self._max_idle_seconds:
+            self.has_paused = True
+        self._used_at = now
 
     def _refuse_statements(self) -> None:
         """Keep a task that still uses the connection from sending a statement that would commit by itself."""
@@ -351,7 +395,8 @@ class Connection:
         """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
         if self._is_transactional:
             self.guard.check_statement(sql)
-        self._used_at = _monotonic()
+        self.note_use()
+        self.was_blocked = False
         async with self._driver_lock:
             if self.guard.has_ended:
                 raise RuntimeError("this transaction has ended; await all tasks that use it before its block ends")

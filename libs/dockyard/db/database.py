@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import asyncpg
 from sqlalchemy import TextClause, event, text
@@ -25,9 +26,11 @@ from dockyard.db.errors import (
     ConnectionLostError,
     is_connection_lost,
     is_pool_stale,
+    is_unanswered,
     sqlstate,
     translate_errors,
 )
+from dockyard.db.stored_values import DigestingExecutionContext
 from dockyard.db.transaction_guard import is_inside_transaction, refuse_inside_transaction
 from dockyard.errors import InDoubtError, OverloadedError, UnavailableError, ceil_ms
 from dockyard.request.metadata import current_request
@@ -35,6 +38,7 @@ from dockyard.telemetry import metrics
 from dockyard.timeouts import FIXED_TIMEOUTS
 
 POOL_TIMEOUT_SECONDS = 5.0
+BLOCKED_CHECK_TIMEOUT_SECONDS = 1.0
 BACKGROUND_SHARE = 0.75
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
 IDLE_SECONDS_MAX = 30.0
@@ -57,7 +61,10 @@ ENSURE_SYNCHRONOUS_COMMIT = (
     "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
 )
 PREPEND_SCHEMA = "SELECT set_config(name, {} || ', ' || reset_val, false) FROM pg_settings WHERE name = 'search_path'"
-DESCRIBE_SERVER = "SELECT pg_postmaster_start_time(), current_setting('synchronous_standby_names') <> ''"
+DESCRIBE_SERVER = (
+    "SELECT pg_backend_pid(), pg_postmaster_start_time(), current_setting('synchronous_standby_names') <> ''"
+)
+IS_BLOCKED = text("SELECT cardinality(pg_blocking_pids(:pid)) > 0")
 IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
 
 _monotonic = SystemClock().monotonic
@@ -109,6 +116,7 @@ class Database:
         pool: The pool's label in metrics.
         rebuild_schema: The schema with the tables of a projection's rebuild. It comes first in the search path.
         cache_plans: Apply `INDEX_PLAN_SETTINGS`. Only for a pool that runs no application code.
+        observer: The pool that asks whether a connection of this one waits for a lock. The waiters may fill this pool.
 
     Attributes:
         name: The database's name.
@@ -126,6 +134,7 @@ class Database:
         pool: str = "ordinary",
         rebuild_schema: str = "",
         cache_plans: bool = False,
+        observer: "Database | None" = None,
     ) -> None:
         self.name = postgres.database_name(url)
         self.server_id = ""
@@ -137,6 +146,9 @@ class Database:
         if rebuild_schema:
             self._settings_sql += "; " + PREPEND_SCHEMA.format(quote_literal(rebuild_schema))
         self._timeouts = timeouts
+        self._observer = observer or self
+        # Behind PgBouncer, the process id that the driver reports is not that of the server.
+        self._backend_pids: WeakKeyDictionary[asyncpg.Connection[Any], int] = WeakKeyDictionary()
         self._background_slots = asyncio.Semaphore(max(2, int(pool_size * BACKGROUND_SHARE)))
         self._stale_before = 0.0
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -150,6 +162,7 @@ class Database:
             pool_use_lifo=True,
             hide_parameters=True,
         )
+        self.engine.dialect.execution_ctx_cls = DigestingExecutionContext
         event.listen(self.engine.sync_engine, "checkout", self._on_checkout)
         event.listen(self.engine.sync_engine, "checkin", self._on_checkin)
         event.listen(self.engine.sync_engine, "handle_error", self._on_error)
@@ -183,7 +196,7 @@ class Database:
         with translate_errors(self.name):
             async with self.engine.connect() as pooled:
                 idle_seconds = self._timeouts.idle_transaction_seconds
-                connection = Connection(pooled, self._mark_stale, self._settings_sql, idle_seconds)
+                connection = Connection(pooled, self._mark_stale, self._settings_sql, idle_seconds, self._is_blocked)
                 try:
                     current_request().raise_if_expired()
                     yield connection
@@ -191,6 +204,11 @@ class Database:
                     await connection.abort(error)
                     if sqlstate(error) == READ_ONLY:
                         _refuse_second_writer()
+                    if connection.has_paused and is_connection_lost(error) and not is_unanswered(error):
+                        raise UnavailableError(
+                            f"the connection to database {self.name} was lost after a pause in its transaction; do slow"
+                            " work outside the transaction, or raise DATABASE_IDLE_TRANSACTION_TIMEOUT_SECONDS"
+                        ) from error
                     raise
 
     async def execute_write(self, statement: TextClause, values: Values) -> Rows:
@@ -251,6 +269,14 @@ class Database:
         finally:
             self._background_slots.release()
 
+    async def _is_blocked(self, driver: "asyncpg.Connection[Any]") -> bool:
+        """Return whether a connection of this pool waits for a lock, or False if the server does not say in time."""
+        try:
+            async with asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS), self._observer.read() as connection:
+                return bool(await connection.scalar(IS_BLOCKED, {"pid": self._backend_pids[driver]}))
+        except (TimeoutError, UnavailableError):
+            return False
+
     async def _connect(self) -> "asyncpg.Connection[Any]":
         try:
             return await self._open_connection()
@@ -280,7 +306,8 @@ class Database:
     async def _set_up_session(self, driver: "asyncpg.Connection[Any]") -> None:
         driver.add_log_listener(replication.close_if_unconfirmed)
         await driver.execute(self._settings_sql)
-        ((started_at, has_synchronous_standbys),) = await driver.fetch(DESCRIBE_SERVER)
+        ((pid, started_at, has_synchronous_standbys),) = await driver.fetch(DESCRIBE_SERVER)
+        self._backend_pids[driver] = pid
         if has_synchronous_standbys:
             await replication.wait_until_replicated(driver, self.name)
             await driver.execute(self._settings_sql)

@@ -1,5 +1,6 @@
 """Translation of asyncpg and SQLAlchemy errors into Dockyard's retryable errors."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -26,6 +27,9 @@ RETRY_STATES = ("40001", DEADLOCK, STATEMENT_TIMEOUT)
 CONNECTION_LOST_STATES = ("08", "57P", "25P03", "25P04")
 # Out of memory, disk space or connections.
 EXHAUSTED_STATES = ("53",)
+# While a statement waits for another transaction, its error context begins with a row's position, in any language:
+# `while updating tuple (0,1) in relation "accounts"`.
+ROW_WAIT_CONTEXT = re.compile(r"[^\"\n]*\(\d+,\d+\)")
 UNSTORABLE_VALUES = {
     "22001": "a text is too long",
     "22003": "a number is out of range",
@@ -57,13 +61,21 @@ def _translate(name: str, error: BaseException) -> DockyardError | None:
         return UnavailableError(f"the connection to database {name} was lost")
     if isinstance(cause, InvalidCachedStatementError):
         return UnavailableError(f"database {name} was migrated during the transaction", code="database-busy")
-    if state == LOCK_TIMEOUT:
+    if is_lock_timeout(error):
         return LockTimeoutError(f"a lock in database {name} was not granted in time")
     if state.startswith(RETRY_STATES):
         return UnavailableError(f"database {name} aborted the transaction ({state})", code="database-busy")
     if state.startswith((READ_ONLY, *EXHAUSTED_STATES)):
         return UnavailableError(f"database {name} cannot complete the transaction: {cause.args[0]}")
     return None
+
+
+def is_lock_timeout(error: BaseException) -> bool:
+    """Return whether the error shows that the server has ended a statement while it waited for a lock."""
+    if sqlstate(error) == STATEMENT_TIMEOUT:
+        context = getattr(_driver_error(error), "context", None) or ""
+        return ROW_WAIT_CONTEXT.match(context) is not None
+    return sqlstate(error) == LOCK_TIMEOUT
 
 
 def is_unanswered(error: BaseException) -> bool:

@@ -1,39 +1,65 @@
 """The check that a session overwrites no change that it has not read: optimistic concurrency control by value.
 
 An object that is read without a lock keeps a copy of its values. Before a flush updates or deletes its row, the row is
-locked and compared with that copy. See ADR 18.
+locked and compared with that copy. The same comparison follows a query that locks the row. See ADR 18.
 """
 
-import pickle
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
-from contextlib import suppress
-from copy import deepcopy
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cache
 from typing import Any
 
-from sqlalchemy import Column, ColumnElement, Connection, Select, literal_column, select, tuple_
-from sqlalchemy.orm import InstanceState, Mapper
+from sqlalchemy import ClauseElement, Column, ColumnElement, Connection, Select, literal_column, select, tuple_
+from sqlalchemy.orm import InstanceState, Mapper, QueryableAttribute
 
+from dockyard.db.stored_values import IMMUTABLE_TYPES, ColumnSnapshot, DigestRecorder, recording_digests
 from dockyard.errors import VersionConflictError
 
+RowSnapshot = dict[str, ColumnSnapshot]
+
+# The execution option that marks a statement which writes nothing.
+IS_QUERY = "dockyard_is_query"
+# The key in `InstanceState.info` of the mutable values, by attribute, as they were last loaded or written.
+MUTABLE_VALUES = "dockyard_mutable_values"
 # The key in `InstanceState.info` of the values, by attribute, that were read without a lock.
 READ_VALUES = "dockyard_read_values"
 # A statement has at most 32,767 parameters.
 ROWS_PER_CHECK = 500
+# A loser that has checked more rows together locks only the one that had changed, so that it does not stop all writers.
+MAX_ROWS_LOCKED_FIRST = 8
 # A visible row whose writer is in progress is the reader's own. `age` extends the writer's id to 64 bits.
 IS_OWN_WRITE = "pg_xact_status((pg_current_xact_id()::text::bigint - age({}.xmin))::text::xid8) = 'in progress'"
 
 
-def note_read(state: InstanceState[Any], names: Collection[str] | None, *, is_locked: bool) -> None:
-    """Record that some attributes of an object have been loaded, or all if `names` is None."""
-    kept = state.info.pop(READ_VALUES, {})
-    read = {} if names is None else {name: value for name, value in kept.items() if name not in names}
-    if not is_locked:
-        loaded = state.dict.keys() & stored_columns(state.mapper).keys()
-        read |= {name: _copy(state.dict[name]) for name in loaded if names is None or name in names}
-    if read:
-        state.info[READ_VALUES] = read
+def note_read(
+    state: InstanceState[Any], names: Collection[str] | None, digests: DigestRecorder, *, is_locked: bool
+) -> None:
+    """Record that some attributes of an object have been loaded, or all if `names` is None. Earlier reads stay."""
+    columns = stored_columns(state.mapper)
+    values = {name: value for name, value in state.dict.items() if name in columns and (names is None or name in names)}
+    mutable = [name for name, value in values.items() if type(value) not in IMMUTABLE_TYPES]
+    needed = mutable if is_locked else values
+    snapshots = {name: digests.take_snapshot(columns[name].type, values[name]) for name in needed}
+
+    kept = {name: value for name, value in state.info.get(MUTABLE_VALUES, {}).items() if name not in values}
+    state.info[MUTABLE_VALUES] = kept | {name: snapshots[name] for name in mutable}
+    if snapshots and not is_locked:
+        state.info[READ_VALUES] = snapshots | state.info.get(READ_VALUES, {})
+
+
+def note_write(state: InstanceState[Any], names: Collection[str]) -> None:
+    """Record that some attributes of an object are written, which locks its row."""
+    values = state.dict
+    literals = [name for name in names if not isinstance(values.get(name), ClauseElement | QueryableAttribute)]
+    forget_read(state)
+    note_read(state, literals, DigestRecorder(), is_locked=True)
+
+
+def forget_read(state: InstanceState[Any], names: Collection[str] | None = None) -> None:
+    """Stop checking some attributes of an object, by default all."""
+    read = state.info.pop(READ_VALUES, {})
+    if names is not None and (kept := {name: value for name, value in read.items() if name not in names}):
+        state.info[READ_VALUES] = kept
 
 
 def needs_check(state: InstanceState[Any]) -> bool:
@@ -41,17 +67,33 @@ def needs_check(state: InstanceState[Any]) -> bool:
     return READ_VALUES in state.info
 
 
-def require_unchanged(connection: Connection, states: Iterable[InstanceState[Any]]) -> None:
+def require_unchanged(connection: Connection, states: Collection[InstanceState[Any]]) -> None:
     """Lock the rows of objects, and raise `VersionConflictError` unless each is as it was read.
 
     The rows are locked in the order of their models' names and their keys, so that two checks do not deadlock.
     """
-    by_mapper: defaultdict[Mapper[Any], list[InstanceState[Any]]] = defaultdict(list)
-    for state in sorted(states, key=_name_row):
-        by_mapper[state.mapper].append(state)
-    for mapper, of_mapper in by_mapper.items():
-        for start in range(0, len(of_mapper), ROWS_PER_CHECK):
-            _check_rows(connection, mapper, of_mapper[start : start + ROWS_PER_CHECK])
+    for state, row in _read_rows(connection, states, lock=True):
+        if row is None or _has_conflict(connection, state, row):
+            raise _build_conflict_error(state, states)
+        forget_read(state)
+
+
+def check_locked(connection: Connection, states: Collection[InstanceState[Any]]) -> dict[InstanceState[Any], list[str]]:
+    """Like `require_unchanged`, for rows that the application has just locked. This takes no further lock.
+
+    Returns:
+        By object, the attributes that the transaction's own SQL has made stale.
+    """
+    stale = {}
+    for state, row in _read_rows(connection, states, lock=False):
+        if needs_check(state):
+            if row is None or _has_conflict(connection, state, row):
+                raise _build_conflict_error(state, states)
+            state.info[READ_VALUES] = {name: row[name] for name in state.info[READ_VALUES]}
+
+        if row is not None and (names := _find_stale_attributes(state, row)):
+            stale[state] = names
+    return stale
 
 
 @cache
@@ -61,30 +103,49 @@ def stored_columns(mapper: Mapper[Any]) -> dict[str, Column[Any]]:
     return {name: column for name, column in columns.items() if isinstance(column, Column)}
 
 
-def _check_rows(connection: Connection, mapper: Mapper[Any], states: Sequence[InstanceState[Any]]) -> None:
-    names = sorted({name for state in states for name in state.info[READ_VALUES]})
-    key, columns = mapper.primary_key, stored_columns(mapper)
-    query = _select_rows(states, *key, *(columns[name] for name in names)).order_by(*key)
-    locked = connection.execute(query.with_for_update(key_share=True))  # The lock that an UPDATE takes.
-    rows: dict[object, Any] = {row[: len(key)]: dict(zip(names, row[len(key) :], strict=True)) for row in locked}
-    for state in states:
-        # The key of an added object keeps its form, such as a string for a UUID, so only the database can match it.
-        row = rows.get(state.identity) if len(states) > 1 else next(iter(rows.values()), None)
-        if row is None and len(states) > 1:
-            _check_rows(connection, mapper, [state])
-        elif row is None or _has_conflict(connection, state, row):
-            raise VersionConflictError(
-                f"a {mapper.class_.__name__} was changed after this transaction had read it;"
-                " retry, or read it with `with_for_update`",
-                row=_name_row(state),
-                read_hash=hash(repr(state.info[READ_VALUES])),
-            )
-        note_read(state, None, is_locked=True)
+def _read_rows(
+    connection: Connection, states: Iterable[InstanceState[Any]], *, lock: bool
+) -> Iterator[tuple[InstanceState[Any], RowSnapshot | None]]:
+    """Yield each object with its current row, or with None if the row has been deleted."""
+    by_mapper: defaultdict[Mapper[Any], list[InstanceState[Any]]] = defaultdict(list)
+    for state in sorted(states, key=_name_row):
+        by_mapper[state.mapper].append(state)
+
+    for of_mapper in by_mapper.values():
+        for start in range(0, len(of_mapper), ROWS_PER_CHECK):
+            batch = of_mapper[start : start + ROWS_PER_CHECK]
+            rows = _fetch_rows(connection, batch, lock=lock)
+            for state in batch:
+                row = rows.get(state.identity)
+                if row is None:
+                    # An added object's key keeps its form, such as a string for a UUID. Only the database can match it.
+                    matches = _fetch_rows(connection, [state], lock=lock) if len(batch) > 1 else rows
+                    row = next(iter(matches.values()), None)
+                yield state, row
 
 
-def _has_conflict(connection: Connection, state: InstanceState[Any], row: dict[str, Any]) -> bool:
+def _fetch_rows(
+    connection: Connection, states: Sequence[InstanceState[Any]], *, lock: bool
+) -> dict[object, RowSnapshot]:
+    """Return by primary key the current values of the columns that some objects of one model have loaded."""
+    key = states[0].mapper.primary_key
+    names = {name for state in states for name in (*state.dict, *state.info.get(READ_VALUES, ()))}
+    columns = {name: column for name, column in stored_columns(states[0].mapper).items() if name in names}
+    query = _select_rows(states, *key, *columns.values()).order_by(*key)
+    if lock:
+        query = query.with_for_update(key_share=True)  # The lock that an UPDATE takes.
+
+    rows: dict[object, RowSnapshot] = {}
+    with recording_digests() as digests:
+        for row in connection.execute(query):
+            values = zip(columns, row[len(key) :], strict=True)
+            rows[row[: len(key)]] = {name: digests.take_snapshot(columns[name].type, value) for name, value in values}
+    return rows
+
+
+def _has_conflict(connection: Connection, state: InstanceState[Any], row: RowSnapshot) -> bool:
     """Compare a row with what was read. The transaction's own SQL may have changed what the flush does not write."""
-    changed = {name for name, value in state.info[READ_VALUES].items() if not _is_same(value, row[name])}
+    changed = {name for name, value in state.info[READ_VALUES].items() if not value.matches(row[name])}
     if not changed:
         return False
     if changed - state.unmodified:
@@ -95,23 +156,43 @@ def _has_conflict(connection: Connection, state: InstanceState[Any], row: dict[s
     return not connection.scalar(_select_rows([state], literal_column(are_own_writes)))
 
 
+def _find_stale_attributes(state: InstanceState[Any], row: RowSnapshot) -> list[str]:
+    """Return the attributes that differ from the row, except those that were assigned or changed in place."""
+    stale = []
+    for name in row.keys() & state.dict.keys() & state.unmodified:
+        current = ColumnSnapshot(state.dict[name])
+        known = state.info.get(MUTABLE_VALUES, {}).get(name, current)
+        if known.matches(current) and not known.matches(row[name]):
+            stale.append(name)
+    if not stale:
+        return []
+
+    # A `column_property` may be computed from a stale column.
+    loaded = state.dict.keys() & state.mapper.column_attrs.keys()
+    return [*stale, *(loaded - stored_columns(state.mapper).keys())]
+
+
+def _build_conflict_error(state: InstanceState[Any], checked: Collection[InstanceState[Any]]) -> VersionConflictError:
+    # A transfer that locked only one of its two accounts first would deadlock with a transfer in the other direction.
+    siblings = [other for other in checked if other.mapper is state.mapper]
+    contested = siblings if len(siblings) <= MAX_ROWS_LOCKED_FIRST else [state]
+    key = state.mapper.primary_key
+
+    read = [(name, snapshot.digest or snapshot.value) for name, snapshot in sorted(state.info[READ_VALUES].items())]
+    return VersionConflictError(
+        f"a {state.class_.__name__} was changed after this transaction had read it;"
+        " retry, or use `with_for_update` when you first read it",
+        row=_name_row(state),
+        read_hash=hash(repr(read)),
+        lock_query=_select_rows(contested, *key).order_by(*key).with_for_update(key_share=True),
+    )
+
+
 def _select_rows(states: Sequence[InstanceState[Any]], *columns: ColumnElement[Any]) -> Select[Any]:
     mapper, keys = states[0].mapper, [state.identity for state in states]
-    return select(*columns).select_from(mapper.persist_selectable).where(tuple_(*mapper.primary_key).in_(keys))
+    query = select(*columns).select_from(mapper.persist_selectable).where(tuple_(*mapper.primary_key).in_(keys))
+    return query.execution_options(**{IS_QUERY: True})
 
 
 def _name_row(state: InstanceState[Any]) -> str:
     return f"{state.class_.__name__} {state.identity}"
-
-
-def _copy(value: object) -> object:
-    with suppress(TypeError):  # The driver's records cannot be copied, and cannot be changed either.
-        return deepcopy(value)
-    return value
-
-
-def _is_same(read: object, current: object) -> bool:
-    """Compare two values, also if their type has no ordinary equality, like NaN, an array or a pickled object."""
-    with suppress(TypeError, ValueError, AttributeError, pickle.PicklingError):
-        return (read == current) is True or pickle.dumps(read) == pickle.dumps(current)
-    return False

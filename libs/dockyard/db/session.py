@@ -4,20 +4,27 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from functools import cache
+from itertools import count
 from typing import Any, cast
 from uuid import UUID
 
-from sqlalchemy import Select, event, types
+from sqlalchemy import Result, Select, StatementLambdaElement, event, types
 from sqlalchemy.orm import InstanceState, Mapper, ORMExecuteState, QueryContext, Session, attributes, class_mapper
 from sqlalchemy.sql.expression import UpdateBase
 from sqlalchemy.sql.selectable import ForUpdateArg
 
-from dockyard.db import lost_updates
-from dockyard.db.transaction_guard import TransactionGuard, refuse_leftover_task
+from dockyard.db import locking_queries, lost_updates
+from dockyard.db.lost_updates import IS_QUERY
+from dockyard.db.stored_values import DigestRecorder
+from dockyard.db.transaction_guard import TransactionGuard, is_inside_handler, refuse_leftover_task
 from dockyard.errors import VersionConflictError
 
-# Execution options that mark a statement: it writes nothing, it may return loaded objects, it locks all that it loads.
-IS_QUERY, RETURNS_OBJECTS, LOCKS_OBJECTS = "dockyard_is_query", "dockyard_returns_objects", "dockyard_locks_objects"
+# Execution options that mark a statement: it may return loaded objects, it locks all that it loads.
+RETURNS_OBJECTS, LOCKS_OBJECTS = "dockyard_returns_objects", "dockyard_locks_objects"
+# An execution option of a locking query and its eager loaders: the set that collects the objects which they load.
+FRESH_OBJECTS = "dockyard_fresh_objects"
+# The key in `InstanceState.info` of the session's `epoch` in which the whole object was last known to be current.
+LOAD_EPOCH = "dockyard_load_epoch"
 # By column type, the Python type whose values PostgreSQL returns unchanged. Others may be converted, or be mutable.
 EXACT_TYPES: dict[type, type] = {
     **dict.fromkeys((types.SmallInteger, types.Integer, types.BigInteger), int),
@@ -29,6 +36,8 @@ EXACT_TYPES: dict[type, type] = {
 FIRST_READS_MAX = 10_000
 MAPPER_EVENTS = [f"{when}_{write}" for when in ("before", "after") for write in ("insert", "update", "delete")]
 SESSION_EVENTS = ["do_orm_execute", "before_flush", "after_flush", "after_flush_postexec"]
+
+_epochs = count()
 
 
 @dataclass(slots=True)
@@ -60,6 +69,8 @@ class HandlerSession(Session):
         first_reads: The state of each row's first object that was read without a lock, by identity key. It outlives the
             object, because a handler may keep only a value, and load the row again to write it.
         use: The record of the current invocation, if a group shares the session.
+        epoch: A number that changes whenever the transaction may have written.
+        digests: The stored form of the values that the current query has loaded.
     """
 
     def __init__(self, *args: Any, guard: TransactionGuard, **kwargs: Any) -> None:
@@ -67,6 +78,9 @@ class HandlerSession(Session):
         self.is_flushing = False
         self.use: SessionUse | None = None
         self.first_reads: dict[object, InstanceState[Any]] = {}
+        self.epoch = next(_epochs)
+        self.digests = DigestRecorder()
+        self._hand_over_epoch: int | None = None
         self._guard = guard
         self._evicted: list[object] = []
 
@@ -100,6 +114,9 @@ class HandlerSession(Session):
         if self.use is not None and (written := [*self.new, *self.dirty, *self.deleted]):
             self.use.objects += written
             self.use.has_flushed = True
+        if self.has_unflushed_changes:
+            self.epoch = next(_epochs)
+
         self.is_flushing = True
         try:
             self.require_unchanged(
@@ -123,6 +140,28 @@ class HandlerSession(Session):
                 lost_updates.require_unchanged(self.connection(), unchecked)
         except VersionConflictError as error:
             self._guard.fail(error)
+
+    def check_locked(self, states: set[InstanceState[Any]], fresh: set[InstanceState[Any]]) -> None:
+        """Make sure that no object is stale after a query has locked its row. SQLAlchemy leaves it as it was loaded.
+
+        Another transaction's change is a conflict, because the handler may already have used the old value.
+        Columns that this transaction's own SQL has changed are loaded again.
+        """
+        reads = states | {self.first_reads.get(state.key, state) for state in states}
+        suspects = set(filter(lost_updates.needs_check, reads))
+        if self.epoch != self._hand_over_epoch:  # `hand_over` keeps only objects that equal their rows.
+            suspects |= {state for state in states if state.info.get(LOAD_EPOCH) != self.epoch}
+
+        try:
+            stale = lost_updates.check_locked(self.connection(), suspects - fresh)
+        except VersionConflictError as error:
+            self._guard.fail(error)
+
+        for state in states:
+            if state in stale:
+                with self.no_autoflush:
+                    self.refresh(state.object, stale[state])
+            state.info[LOAD_EPOCH] = self.epoch
 
     def get(self, *args: Any, **kwargs: Any) -> Any:
         """Return an object by its primary key. A deleted one is not found, whether or not a query has flushed that."""
@@ -151,6 +190,7 @@ class HandlerSession(Session):
 
     def note_raw_statement(self) -> None:
         """Record that the current invocation runs SQL that may change the rows of loaded objects."""
+        self.epoch = next(_epochs)
         if self.use is not None:
             if self.identity_map or self._evicted:
                 self.use.is_outdated = True
@@ -167,6 +207,7 @@ class HandlerSession(Session):
         if is_customised or may_have_cascaded or may_be_in_use or not all(map(_is_plain, models)):
             return False
         self.first_reads.clear()
+        self._hand_over_epoch = self.epoch
         for instance in loaded if use.has_queried else use.objects:
             if instance in self and not _equals_its_row(instance):
                 self.expunge(instance)
@@ -175,23 +216,52 @@ class HandlerSession(Session):
 
 
 @event.listens_for(HandlerSession, "do_orm_execute")
-def _prepare_query(state: ORMExecuteState) -> None:
-    """Mark ORM queries, and make a locking one overwrite loaded objects, which may have changed before the lock."""
+def _prepare_query(state: ORMExecuteState) -> Result[Any] | None:
+    """Mark ORM queries, and check the loaded objects that a statement writes or locks."""
     query, session = state.statement, cast(HandlerSession, state.session)
+    if isinstance(query, StatementLambdaElement):
+        query = next((part for part in query.get_children() if isinstance(part, Select)), query)
+
+    session.digests.activate()
+    if not state.is_relationship_load:
+        session.digests.clear()
+
     if session.use and state.is_orm_statement and (not isinstance(query, UpdateBase) or query.exported_columns):
         session.use.has_queried = True
         state.update_execution_options(**{RETURNS_OBJECTS: True})
     if (state.is_update or state.is_delete) and (mapper := state.bind_mapper):
         reads = (*session.first_reads.values(), *map(attributes.instance_state, session.identity_map.values()))
         session.require_unchanged(read for read in reads if read.mapper.isa(mapper))
-    if isinstance(query, Select):
-        locks = [part for part in query.get_children() if isinstance(part, ForUpdateArg)]
-        # `OF` leaves other tables unlocked, `FOR KEY SHARE` allows updates, and a savepoint may release its locks.
-        has_full_lock = any(not lock.of and not (lock.read and lock.key_share) for lock in locks)
-        locks_objects = has_full_lock and not session.in_nested_transaction()
-        state.update_execution_options(**{IS_QUERY: state.is_orm_statement, LOCKS_OBJECTS: locks_objects})
-        if locks:
-            state.update_execution_options(populate_existing=True)
+    if not isinstance(query, Select) or not state.is_orm_statement:
+        return None
+
+    inherited = state.execution_options.get(FRESH_OBJECTS)
+    state.update_execution_options(**{IS_QUERY: True, LOCKS_OBJECTS: False, FRESH_OBJECTS: inherited})
+    lock = locking_queries.find_lock(query)
+    return None if lock is None else _run_locking_query(state, query, lock)
+
+
+def _run_locking_query(execution: ORMExecuteState, query: Select[Any], lock: ForUpdateArg) -> Result[Any] | None:
+    """Run a query and check the objects that it locks, or return None if SQLAlchemy can run it without a check."""
+    session = cast(HandlerSession, execution.session)
+    # A savepoint may release its locks.
+    locks_objects = locking_queries.locks_all_rows(query, lock) and not session.in_nested_transaction()
+    execution.update_execution_options(**{LOCKS_OBJECTS: locks_objects})
+    if not (session.identity_map or session.first_reads or session.new):
+        return None
+
+    fresh: set[InstanceState[Any]] = set()
+    execution.update_execution_options(**{FRESH_OBJECTS: fresh})
+    returned, result = locking_queries.peek_objects(execution.invoke_statement())
+    locked = locking_queries.find_locked(query, lock, returned)
+    locked |= locking_queries.find_children(locked)
+    session.check_locked({state for state in locked if state.persistent}, fresh)
+
+    for state in returned:
+        if locks_objects and len(state.mapper.tables) == 1:  # A query for a base class locks only its own table.
+            lost_updates.forget_read(state)
+            session.first_reads.pop(state.key, None)
+    return result
 
 
 @event.listens_for(HandlerSession, "before_attach", raw=True)
@@ -203,21 +273,37 @@ def _check_attach(_session: object, _state: object) -> None:
 def _note_load(state: InstanceState[Any], context: object) -> None:
     if isinstance(session := state.session, HandlerSession):
         _note_refresh(state, context, None)
-        if not lost_updates.needs_check(state):
-            session.first_reads.pop(state.key, None)
-        elif len(session.first_reads) < FIRST_READS_MAX:
+        if lost_updates.needs_check(state) and len(session.first_reads) < FIRST_READS_MAX:
             session.first_reads.setdefault(state.key, state)
 
 
 @event.listens_for(Mapper, "refresh", raw=True)
 def _note_refresh(state: InstanceState[Any], context: object, names: Collection[str] | None) -> None:
-    if isinstance(context, QueryContext) and isinstance(context.session, HandlerSession):
-        lost_updates.note_read(state, names, is_locked=bool(context.execution_options.get(LOCKS_OBJECTS)))
+    if not isinstance(context, QueryContext) or not isinstance(session := context.session, HandlerSession):
+        return
+
+    # A reload replaces the earlier read. A handler's lock does not, because it would hide a conflict. A block cannot
+    # run again, so it can ask for a reload with its lock, as in any session.
+    fresh: Any = context.execution_options.get(FRESH_OBJECTS)
+    if fresh is None:
+        lost_updates.forget_read(state, names)
+    elif not is_inside_handler():
+        lost_updates.forget_read(state, names)
+        if context.populate_existing and session.first_reads.get(state.key) is not state:
+            session.first_reads.pop(state.key, None)
+
+    if names is None:
+        state.info[LOAD_EPOCH] = session.epoch
+        if fresh is not None and not lost_updates.needs_check(state):
+            fresh.add(state)
+
+    is_locked = bool(context.execution_options.get(LOCKS_OBJECTS))
+    lost_updates.note_read(state, names, session.digests, is_locked=is_locked)
 
 
 @event.listens_for(HandlerSession, "pending_to_persistent", raw=True)
 def _note_insert(_session: object, state: InstanceState[Any]) -> None:
-    lost_updates.note_read(state, None, is_locked=True)  # It may be a copy of an object that was read.
+    lost_updates.note_write(state, state.dict.keys())  # It may be a copy of an object that was read.
 
 
 # A flush may write more objects than it began with, such as orphans.
@@ -225,6 +311,7 @@ def _note_insert(_session: object, state: InstanceState[Any]) -> None:
 def _check_update(_mapper: object, _connection: object, state: InstanceState[Any]) -> None:
     if isinstance(state.session, HandlerSession) and state.session.is_assigned(state.object):
         state.session.require_unchanged([state])
+        lost_updates.note_write(state, state.dict.keys() - state.unmodified)
 
 
 @event.listens_for(Mapper, "before_delete", raw=True)

@@ -1,4 +1,4 @@
-"""The rule that code inside a transaction neither commits by itself nor waits for a commit. See G13.
+"""The rule that code inside a transaction does not commit, wait for a commit, or change another system. See G13.
 
 A context variable marks that code, so the rule also covers the tasks that it starts, until the transaction has ended.
 """
@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import NoReturn
 
 COMMENT_OR_QUOTED = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|(\$\w*\$).*?\1""", re.DOTALL)
 TRANSACTION_END = re.compile(r"(?i)(^|;)\s*(COMMIT|END|ABORT|PREPARE\s+TRANSACTION|ROLLBACK(?!\s+(\w+\s+)?TO\b))\b")
@@ -16,6 +17,8 @@ TRANSACTION_END = re.compile(r"(?i)(^|;)\s*(COMMIT|END|ABORT|PREPARE\s+TRANSACTI
 _current: ContextVar["TransactionGuard | None"] = ContextVar("transaction guard", default=None)
 # The handlers that have started the current task. There are several if one calls a hook, such as `on_abort`.
 _handlers: ContextVar[tuple["_Handler", ...]] = ContextVar("handlers", default=())
+# The transaction in which `read_only_calls` was entered. A block around a command does not exempt its handler.
+_read_only_in: ContextVar["TransactionGuard | None"] = ContextVar("read-only calls", default=None)
 
 
 class TransactionGuard:
@@ -70,7 +73,7 @@ class TransactionGuard:
         """Record and raise the `RuntimeError` for an attempt, such as "wait for a saga"."""
         self.fail(RuntimeError(f"cannot {attempt} inside a transaction: {remedy}"))
 
-    def fail(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> NoReturn:
         """Raise an error, and record it as a refusal."""
         self._refusal = error
         raise error
@@ -79,6 +82,10 @@ class TransactionGuard:
         """Refuse SQL that would end the transaction."""
         if _ends_transaction(sql):
             self.refuse("send COMMIT or ROLLBACK", "let the handler or block end, or raise an error to roll back")
+
+    def has_raised(self, error: BaseException) -> bool:
+        """Return whether an error is the recorded refusal."""
+        return error is self._refusal
 
     def raise_refusal(self) -> None:
         """Raise the recorded refusal, if there is one."""
@@ -102,6 +109,11 @@ def refuse_leftover_task() -> None:
             raise RuntimeError("this task's handler has ended: use `asyncio.TaskGroup`, which leaves no task behind")
 
 
+def is_inside_handler() -> bool:
+    """Return whether the caller is a handler, which can run again, as a `Service.transaction` block cannot."""
+    return any(not handler.has_ended for handler in _handlers.get())
+
+
 def is_inside_transaction() -> bool:
     """Return whether the caller is a handler or a `Service.transaction` block, or a task of one that is still open."""
     return (guard := _current.get()) is not None and guard.is_active
@@ -113,6 +125,43 @@ def refuse_inside_transaction(
     """Raise `RuntimeError` if the caller is inside a transaction, and make that transaction fail."""
     if (guard := _current.get()) is not None and guard.is_active:
         guard.refuse(attempt, remedy)
+
+
+@contextmanager
+def read_only_calls() -> Iterator[None]:
+    """Declare that the HTTP and gRPC calls in the block change nothing, so that a transaction may make them.
+
+    A handler can run again or be rolled back. Inside a transaction, Dockyard's clients therefore allow only GET, HEAD,
+    OPTIONS, TRACE and `GrpcServiceClient.read`. Use this inside the handler for any other lookup:
+
+    ```python
+    with read_only_calls():
+        response = await rates().post("/quotes", json={"currency": "EUR"})
+    ```
+
+    It also covers the tasks that the block starts. It changes neither retries nor anything outside a transaction.
+    """
+    token = _read_only_in.set(_current.get())
+    try:
+        yield
+    finally:
+        _read_only_in.reset(token)
+
+
+def refuse_outside_change(attempt: str) -> None:
+    """Like `refuse_inside_transaction`, for a call that may change another system, except in `read_only_calls`."""
+    if _read_only_in.get() is not _current.get():
+        refuse_inside_transaction(
+            attempt,
+            "a retry would repeat the call, so make it in an external action (`service.external_action`,"
+            " `saga.external` or `service.subscribe_external`); if it changes nothing, put it in"
+            " `with dockyard.resilience.read_only_calls():`",
+        )
+
+
+def is_refused_by_transaction(error: BaseException) -> bool:
+    """Return whether the caller's transaction has raised an error to refuse a call."""
+    return (guard := _current.get()) is not None and guard.has_raised(error)
 
 
 @lru_cache(maxsize=512)

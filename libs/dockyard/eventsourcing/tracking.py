@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.transaction_guard import refuse_leftover_task
 from dockyard.errors import ConflictError, DockyardError, NotFoundError, VersionConflictError
@@ -164,7 +165,7 @@ def _on_record(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
 
 def _notify(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
     for listener in tx.unit.context.get(Listeners).on_event.get(type(aggregate), ()):
-        listener(tx, aggregate, event)
+        listener(tx, aggregate, copy_input(event))
 
 
 def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:

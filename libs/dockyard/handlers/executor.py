@@ -19,7 +19,6 @@ from typing import Generic, NamedTuple, TypeVar
 
 import tenacity
 from opentelemetry import context as otel_context
-from sqlalchemy import text
 from sqlalchemy.exc import StatementError
 
 from dockyard.batching.batcher import MONOTONIC, Batcher, LingerPolicy, expired_in_queue_error, queue_full_error
@@ -27,8 +26,11 @@ from dockyard.batching.group_timing import GroupTiming
 from dockyard.clock import fail_on_stray_cancellation
 from dockyard.context.framework_context import SHORT_LOCK_POOL_SIZE, FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
+from dockyard.db.errors import DEADLOCK, sqlstate
 from dockyard.errors import (
+    QUEUE_TIMEOUT,
     DockyardError,
+    HandlerTimeoutError,
     InDoubtError,
     LockTimeoutError,
     OverloadedError,
@@ -37,6 +39,8 @@ from dockyard.errors import (
     check_timeout,
 )
 from dockyard.handlers.invocations import InvocationRefusedError
+from dockyard.handlers.setbacks import Setbacks
+from dockyard.handlers.watchdog import IDLED_OUT
 from dockyard.process import progress
 from dockyard.request.metadata import RequestMetadata, current_request
 from dockyard.telemetry import metrics
@@ -51,18 +55,19 @@ OutcomeT = TypeVar("OutcomeT")
 TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]]
 
 QUEUE_SIZE_MAX = 4096
-# The error code of an invocation that has waited too long for its turn, unless it has waited for a locked row.
-QUEUE_TIMEOUT = "queue-timeout"
+# The shares of the caller's time within which an invocation must begin, and after which it stops waiting for a lock.
+BEGIN_SHARE = 0.5
+LOCK_WAIT_SHARE = 0.85
 # The least time for which an invocation waits for another turn, after its group has failed or it has met a locked row.
 REQUEUE_SECONDS_MIN = 0.1
 # How often a transaction is repeated after a version conflict, and the delays between those repeats.
 CONFLICT_REPEATS_MAX = 20
 CONFLICT_BACKOFF = tenacity.wait_random_exponential(multiplier=0.005, max=0.25)
-# A repeat reads the winner's change. After this many in a row that read the same values, there was no winner.
-IDENTICAL_CONFLICTS_MAX = 8
-# How long a repeat waits for the repeats of its row's other losers, and how often it checks.
-REPEAT_WAIT_SECONDS_MAX, REPEAT_POLL_SECONDS = 1.0, 0.01
-TRY_LOCK_REPEATS = text("SELECT pg_try_advisory_xact_lock(hashtext('repeats'), hashtext(:row))")
+# An invocation that has lost this often is reported, at most once in the interval for each handler.
+LOSSES_BEFORE_WARNING = 8
+WARNING_INTERVAL_SECONDS = 60.0
+# For how many failed invocations a handler keeps the setbacks until their next attempt.
+MAX_KEPT_SETBACKS = 1024
 
 log = get_logger(__name__)
 
@@ -115,37 +120,27 @@ class _Ticket(Generic[ItemT]):
         deadline_at: The monotonic time after which it is not begun.
         request: The caller's request. If its client has disconnected, the invocation is not begun either.
         respond_by: The monotonic time after which it is neither begun nor repeated, so that its caller learns that.
+        lock_deadline: The monotonic time at which it stops waiting for a lock, for the same reason.
+        setbacks: What its discarded runs have met, also in earlier attempts.
         timeout: Runs only while it is queued.
-        conflict: The error of the last race that it has lost.
     """
 
     item: ItemT
     deadline_at: float
     request: RequestMetadata
     respond_by: float
+    lock_deadline: float
+    setbacks: Setbacks = field(default_factory=Setbacks)
     timeout: asyncio.Timeout = field(default_factory=lambda: asyncio.timeout(None))
     task: asyncio.Task[object] = field(init=False)
     is_queued: bool = True
     expires_at: float = math.inf
-    conflict: VersionConflictError | None = None
-    identical_conflicts: int = 0
+    has_met_lock: bool = False
 
     def queue(self, until: float) -> None:
         """Wait for a turn until a monotonic time."""
         self.is_queued, self.expires_at = True, min(until, self.deadline_at)
         self.timeout.reschedule(asyncio.get_running_loop().time() + self.expires_at - MONOTONIC())
-
-    def queue_after(self, conflict: VersionConflictError, wait_seconds: float) -> None:
-        """Wait for a turn to repeat the transaction. Raises `RuntimeError` if that conflicts with itself."""
-        is_identical = self.conflict and conflict.read_hash and conflict.read_hash == self.conflict.read_hash
-        self.identical_conflicts = self.identical_conflicts + 1 if is_identical else 0
-        if self.identical_conflicts >= IDENTICAL_CONFLICTS_MAX:
-            raise RuntimeError(
-                "the handler writes an object whose row its own SQL, a trigger or a cascade has changed;"
-                " refresh the object first, or read it with `with_for_update`"
-            ) from conflict
-        self.conflict = conflict
-        self.queue(min(MONOTONIC() + wait_seconds, self.respond_by))
 
     def begin(self) -> bool:
         """End the wait, unless it has timed out or the caller has gone. Return whether the invocation has begun."""
@@ -167,6 +162,9 @@ class _MainPoolShares:
         # Of all jobs, in either pool.
         self.job_first_attempts = asyncio.Semaphore(max(2, self.first_attempts_max))
         self.job_row_waiters = asyncio.Semaphore(max(1, self.row_waiters_max - 1))
+        # Code that blocks the event loop ends its neighbours' transactions too. If all were retried together, it would
+        # do so again in every attempt, and they would be parked with it.
+        self.after_idle_timeout = asyncio.Lock()
 
 
 class Executor(Generic[ItemT, OutcomeT]):
@@ -214,6 +212,8 @@ class Executor(Generic[ItemT, OutcomeT]):
             self._row_waiters = self._shares.job_row_waiters
         self._row_waiter_count = 0
         self._tasks: set[asyncio.Task[OutcomeT]] = set()
+        self._kept_setbacks: dict[Hashable, Setbacks] = {}
+        self._warned_at = -math.inf
         self._is_draining = False
         self._group_timing = GroupTiming(context.settings.timeouts.group_commit_seconds)
         # An outcome is in a list, which is empty if the group has failed.
@@ -229,7 +229,8 @@ class Executor(Generic[ItemT, OutcomeT]):
 
         Args:
             item: Passed to the body.
-            key: Invocations with the same key run in order, in separate transactions. None for no order.
+            key: Invocations with the same key run in order, in separate transactions. None for no order. The
+                setbacks of an invocation that may be retried are kept under its key.
             deadline_at: The monotonic time after which the invocation is not begun.
             caller_seconds: How long the caller waits for the response. The invocation must begin within half of that,
                 so that the caller learns in time that it has not.
@@ -240,7 +241,14 @@ class Executor(Generic[ItemT, OutcomeT]):
             Exception: Whatever the body raised. Nothing was committed.
         """
         request = current_request()
-        ticket = _Ticket(item, min(deadline_at, request.deadline), request, MONOTONIC() + caller_seconds / 2)
+        now = MONOTONIC()
+        ticket = _Ticket(
+            item,
+            min(deadline_at, request.deadline),
+            request,
+            respond_by=now + BEGIN_SHARE * caller_seconds,
+            lock_deadline=now + LOCK_WAIT_SHARE * caller_seconds,
+        )
         self._admit(ticket)
         work = self._execute(ticket, ticket if key is None else key, otel_context.get_current())
         # Only the handler gets the caller's variables. The commit must not depend on them, for example on a deadline.
@@ -277,33 +285,77 @@ class Executor(Generic[ItemT, OutcomeT]):
             await asyncio.wait(self._tasks)
 
     async def _execute(self, ticket: _Ticket[ItemT], key: Hashable, trace: otel_context.Context) -> OutcomeT:
-        now, wait_seconds = MONOTONIC(), self._context.settings.timeouts.queue_seconds
-        locked_row = None
         try:
             with use_context(trace):
                 async with ticket.timeout:
-                    ticket.queue(min(now + wait_seconds, ticket.respond_by))
+                    self._queue(ticket)
                     async with self._keys.hold(key):
-                        if self._groups is not None and (outcome := await self._groups.submit(ticket)):
-                            return outcome[0]
-                        try:
-                            return await self._run_first_attempt(ticket)
-                        except _RowLockedError as error:
-                            locked_row = error.row or ticket
-                            ticket.queue(max(now + wait_seconds, MONOTONIC() + REQUEUE_SECONDS_MIN))
-                        except VersionConflictError as error:
-                            locked_row = error.row or ticket
-                            ticket.queue_after(error, wait_seconds)
-                        return await self._run_in_turn(ticket, locked_row)
+                        return await self._run_with_setbacks(ticket, key)
         except TimeoutError:
             if not ticket.timeout.expired():
                 raise
-        if ticket.conflict is not None:
-            raise ticket.conflict
-        if locked_row is None and ticket.expires_at == ticket.deadline_at:
+
+        if ticket.setbacks.conflict is not None:
+            raise ticket.setbacks.conflict
+        if ticket.has_met_lock:
+            message = f"{self._name} waits for a locked row; retry"
+        elif ticket.expires_at == ticket.deadline_at:
             raise expired_in_queue_error()
-        problem, code = ("is busy", QUEUE_TIMEOUT) if locked_row is None else ("waits for a locked row", "")
-        raise OverloadedError(f"{self._name} {problem}; retry", code=code, retry_after_seconds=1.0)
+        else:
+            message = f"{self._name} is busy; retry"
+        raise OverloadedError(message, code=QUEUE_TIMEOUT, retry_after_seconds=1.0)
+
+    def _queue(self, ticket: _Ticket[ItemT]) -> None:
+        ticket.queue(min(MONOTONIC() + self._context.settings.timeouts.queue_seconds, ticket.respond_by))
+
+    async def _run_with_setbacks(self, ticket: _Ticket[ItemT], key: Hashable) -> OutcomeT:
+        """Go on where the key's last attempt has ended. A slow handler may have time for only one run per attempt."""
+        setbacks = ticket.setbacks = self._kept_setbacks.pop(key, ticket.setbacks)
+        try:
+            async with self._shares.after_idle_timeout if setbacks.has_idled_out else nullcontext():
+                return await self._run_until_committed(ticket)
+        except (UnavailableError, asyncio.CancelledError) as error:
+            if isinstance(error, HandlerTimeoutError):
+                setbacks.has_idled_out = error.details == IDLED_OUT
+            if key is not ticket and (setbacks.losses or setbacks.has_idled_out):
+                self._keep(key, setbacks)
+            raise
+
+    def _keep(self, key: Hashable, setbacks: Setbacks) -> None:
+        self._kept_setbacks[key] = setbacks
+        if len(self._kept_setbacks) > MAX_KEPT_SETBACKS:
+            oldest_key = next(iter(self._kept_setbacks))
+            del self._kept_setbacks[oldest_key]
+
+    async def _run_until_committed(self, ticket: _Ticket[ItemT]) -> OutcomeT:
+        has_setbacks = ticket.setbacks.losses or ticket.setbacks.has_idled_out
+        if self._groups is not None and not has_setbacks and (outcome := await self._groups.submit(ticket)):
+            return outcome[0]
+
+        try:
+            return await self._run_first_attempt(ticket)
+        except _RowLockedError as error:
+            row = error.row
+            ticket.has_met_lock = True
+            ticket.queue(max(ticket.expires_at, MONOTONIC() + REQUEUE_SECONDS_MIN))
+        except VersionConflictError as error:
+            row = error.row
+            self._queue_loser(ticket, error)
+
+        return await self._run_in_turn(ticket, row or ticket)
+
+    def _queue_loser(self, ticket: _Ticket[ItemT], conflict: VersionConflictError) -> None:
+        ticket.setbacks.note_loss(conflict)
+        self._queue(ticket)
+
+        losses = ticket.setbacks.losses
+        if losses >= LOSSES_BEFORE_WARNING and MONOTONIC() - self._warned_at >= WARNING_INTERVAL_SECONDS:
+            self._warned_at = MONOTONIC()
+            log.warning(
+                "handler keeps losing version conflicts; read its rows with `with_for_update`,"
+                " or divide its work into shorter transactions",
+                extra={"handler": self._name, "losses": losses, "error": conflict.message},
+            )
 
     async def _run_first_attempt(self, ticket: _Ticket[ItemT]) -> OutcomeT:
         async with self._first_attempts, self._shares.job_first_attempts if self._is_job else nullcontext():
@@ -316,8 +368,12 @@ class Executor(Generic[ItemT, OutcomeT]):
                 raise _RowLockedError(_name_locked_row(error)) from error
 
     async def _run_in_turn(self, ticket: _Ticket[ItemT], row: Hashable) -> OutcomeT:
+        def is_lost_race(error: BaseException) -> bool:
+            has_caused_deadlock = ticket.setbacks.locks_first and sqlstate(error.__cause__) == DEADLOCK
+            return has_caused_deadlock or isinstance(error, VersionConflictError)
+
         repeating = tenacity.AsyncRetrying(
-            retry=tenacity.retry_if_exception_type(VersionConflictError),
+            retry=tenacity.retry_if_exception(is_lost_race),
             stop=tenacity.stop_after_attempt(CONFLICT_REPEATS_MAX),
             wait=CONFLICT_BACKOFF,
             reraise=True,
@@ -332,7 +388,10 @@ class Executor(Generic[ItemT, OutcomeT]):
                 async with self._shares.row_waiters:
                     return await self._run(ticket, wait_for_locks=True)
             except VersionConflictError as error:
-                ticket.queue_after(error, self._context.settings.timeouts.queue_seconds)
+                self._queue_loser(ticket, error)
+                raise
+            except UnavailableError:
+                self._queue(ticket)
                 raise
             finally:
                 self._row_waiter_count -= 1
@@ -344,8 +403,9 @@ class Executor(Generic[ItemT, OutcomeT]):
             async with open_unit(self._context, wait_for_locks=wait_for_locks, is_background=self._is_job) as unit:
                 if not ticket.begin():  # The pool may ignore a cancellation that arrives together with a connection.
                     raise asyncio.CancelledError if ticket.task.cancelling() else expired_in_queue_error()
-                if ticket.conflict and ticket.conflict.row and not refusals:
-                    await _wait_for_other_repeats(unit, ticket.conflict.row, ticket.expires_at)
+                if ticket.setbacks.losses and not refusals:
+                    await ticket.setbacks.prepare_repeat(unit.connection, ticket.expires_at)
+                unit.lock_deadline = ticket.lock_deadline
                 unit.is_exclusive, unit.refusals = not refusals, refusals
                 (outcome,) = await self._body(unit, [ticket.item])
             return outcome
@@ -382,21 +442,6 @@ class Executor(Generic[ItemT, OutcomeT]):
 
         by_ticket = {ticket: [outcome] for ticket, outcome in zip(begun, outcomes, strict=True)}
         return [by_ticket.get(ticket, []) for ticket in tickets]
-
-
-async def _wait_for_other_repeats(unit: UnitOfWork, row: str, begin_by: float) -> None:
-    """Let the losers of a row repeat one at a time, among all handlers and replicas, so that none fails another.
-
-    The lock is advisory: locking the row this early would change the order of the handler's locks, and could deadlock.
-    It only saves work, so a loser goes on without it if its holder is slow. The wait takes at most half of the time
-    until `begin_by`, a monotonic time that may be the caller's deadline, so that the handler has the other half.
-    """
-    now = MONOTONIC()
-    until = now + min(REPEAT_WAIT_SECONDS_MAX, (begin_by - now) / 2)
-    while MONOTONIC() < until:
-        if await unit.connection.scalar(TRY_LOCK_REPEATS, {"row": row}):
-            return
-        await asyncio.sleep(REPEAT_POLL_SECONDS)
 
 
 class _RowLockedError(Exception):

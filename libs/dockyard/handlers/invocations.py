@@ -43,7 +43,7 @@ async def invoke_handlers(
     """
     if not invocations:
         return []
-    watchdog = Watchdog(unit.context.settings, unit.connection)
+    watchdog = Watchdog(unit.context.settings, unit.connection, unit.lock_deadline)
     group = _InvocationSequence(unit, watchdog, invocations, prefetch)
     if len(invocations) > 1 or unit.group_timing is not None:
         with unit.group_timing.watch_group(watchdog.time_out) if unit.group_timing else nullcontext():

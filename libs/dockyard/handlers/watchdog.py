@@ -10,9 +10,17 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
+from dockyard.batching.batcher import MONOTONIC
 from dockyard.db.connection import Connection
-from dockyard.db.errors import DATABASE_ERRORS, STATEMENT_TIMEOUT, is_unanswered, sqlstate
-from dockyard.errors import DockyardError, HandlerTimeoutError, PendingError, list_errors
+from dockyard.db.errors import (
+    DATABASE_ERRORS,
+    STATEMENT_TIMEOUT,
+    is_connection_lost,
+    is_lock_timeout,
+    is_unanswered,
+    sqlstate,
+)
+from dockyard.errors import DockyardError, HandlerTimeoutError, LockTimeoutError, PendingError, list_errors
 from dockyard.eventsourcing.aggregate import checking_aggregates
 from dockyard.process.progress import report_progress
 from dockyard.settings import ServiceSettings
@@ -22,6 +30,8 @@ R = TypeVar("R")
 
 # How long a cancelled handler may take to clean up, which includes cancelling its statement at the server.
 CLEAN_UP_SECONDS = 0.25
+# The details of a `HandlerTimeoutError` if the limit was the database's, on an idle transaction.
+IDLED_OUT = {"limit": "idle-transaction"}
 
 log = get_logger(__name__)
 
@@ -47,6 +57,14 @@ class Invocation(Generic[R]):
     variables: Context = field(default_factory=copy_context)
 
 
+@dataclass(frozen=True, slots=True)
+class _MissedLimit:
+    """A time limit that has passed. If it was a handler's own, `stack` shows where the handler was waiting."""
+
+    seconds: float
+    stack: str | None
+
+
 class Watchdog:
     """A supervisor of one task that calls handlers in turn. It abandons the task if a handler misses its timeout.
 
@@ -54,32 +72,37 @@ class Watchdog:
         settings: Provide the default timeout.
         connection: The connection of the handlers' transaction. It is kept alive while they run, and closed after a
             timeout, so that not even a handler that ignores its cancellation can write.
+        lock_deadline: A handler that waits for a lock at this monotonic time is abandoned too. Its caller would soon
+            stop waiting, and count the attempt because it does not know the cause.
     """
 
-    def __init__(self, settings: ServiceSettings, connection: Connection | None) -> None:
+    def __init__(
+        self, settings: ServiceSettings, connection: Connection | None, lock_deadline: float = math.inf
+    ) -> None:
         self._settings = settings
         self._connection = connection
+        self._lock_deadline = lock_deadline
         self._loop = asyncio.get_running_loop()
-        self._timed_out: asyncio.Future[HandlerTimeoutError] = self._loop.create_future()
+        self._timed_out: asyncio.Future[_MissedLimit] = self._loop.create_future()
         self._name = "a handler"
 
     async def run(self, work: Coroutine[Any, Any, R]) -> R:
         """Run `work`, which uses `invoke`, in a new task, and return its result.
 
         Raises:
-            HandlerTimeoutError: If a handler misses its timeout, or `time_out` is called.
+            LockTimeoutError: If a time limit passes while the handler waits for another transaction's lock.
+            HandlerTimeoutError: If a time limit passes at any other moment, or `time_out` is called.
             HandlerAbortedError: If a handler raises something that is not an `Exception`.
         """
         task = self._loop.create_task(work)
         task.add_done_callback(_ignore_error)
         try:
-            await self._wait(task)
-        finally:
+            await self._supervise(task)
+        except BaseException:
             self._timed_out.cancel()
-            if not task.done():
-                await self._abandon(task)
-        if not self._timed_out.cancelled():
-            raise self._timed_out.result()
+            await self._abandon(task)
+            raise
+
         try:
             return task.result()
         except BaseException as error:
@@ -110,24 +133,61 @@ class Watchdog:
             raise asyncio.CancelledError
         return result
 
-    async def _wait(self, task: "asyncio.Task[Any]") -> None:
-        connection = self._connection
-        interval_seconds = None if connection is None else connection.keep_alive_seconds
-        endings: list[asyncio.Future[Any]] = [task, self._timed_out]
-        while not any(ending.done() for ending in endings):
-            await asyncio.wait(endings, timeout=interval_seconds, return_when=asyncio.FIRST_COMPLETED)
-            if connection is not None and not self._timed_out.done():
-                await connection.keep_alive()
-
     def time_out(self, seconds: float, handler: "asyncio.Task[Any] | None" = None) -> None:
-        """Abandon the work, because it has missed a limit of `seconds`. If that is a `handler`'s own, log its stack."""
+        """Abandon the work, because it has missed a limit of `seconds`: that of a `handler`, or that of its group."""
         if self._timed_out.done() or (handler is not None and handler.done()):
             return
+        stack = None
         if handler is not None:
             stack = "".join(traceback.StackSummary.extract(_walk_frames(handler.get_coro())).format())
-            extra = {"handler": self._name, "timeout_seconds": seconds, "waiting_at": stack}
-            log.error("handler timed out", extra=extra)
-        self._timed_out.set_result(HandlerTimeoutError(f"{self._name} did not finish within {seconds:g} s"))
+        self._timed_out.set_result(_MissedLimit(seconds, stack))
+
+    async def _supervise(self, task: "asyncio.Task[Any]") -> None:
+        """Wait for the task to end. If a time limit comes first, raise the error that names the cause."""
+        endings: list[asyncio.Future[Any]] = [task, self._timed_out]
+        if self._connection is None:
+            await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
+        else:
+            await self._watch_transaction(self._connection, endings)
+            if self._connection.has_paused and (self._timed_out.done() or _has_lost(self._connection, task)):
+                raise self._report_idle_timeout()
+
+        if self._timed_out.done():
+            raise await self._report_timeout(self._timed_out.result())
+
+    async def _watch_transaction(self, connection: Connection, endings: list["asyncio.Future[Any]"]) -> None:
+        while not any(ending.done() for ending in endings):
+            if MONOTONIC() >= self._lock_deadline:
+                self._lock_deadline = math.inf
+                if await connection.check_blocked():
+                    raise _lock_wait_error(self._name)
+
+            seconds = min(connection.keep_alive_seconds, self._lock_deadline - MONOTONIC())
+            await asyncio.wait(endings, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+            if self._timed_out.done():
+                connection.note_use()
+            else:
+                await connection.keep_alive()
+
+    async def _report_timeout(self, limit: _MissedLimit) -> DockyardError:
+        error = HandlerTimeoutError(f"{self._name} did not finish within {limit.seconds:g} s")
+        if limit.stack is None:  # The invocations of a group run again, whatever the cause.
+            return error
+
+        if self._connection is not None and (self._connection.was_blocked or await self._connection.check_blocked()):
+            return _lock_wait_error(self._name)
+
+        extra = {"handler": self._name, "timeout_seconds": limit.seconds, "waiting_at": limit.stack}
+        log.error("handler timed out", extra=extra)
+        return error
+
+    def _report_idle_timeout(self) -> HandlerTimeoutError:
+        message = (
+            f"the database ended an idle transaction, because code blocked the event loop during {self._name};"
+            " move blocking code to `asyncio.to_thread`, or raise DATABASE_IDLE_TRANSACTION_TIMEOUT_SECONDS"
+        )
+        log.error("handler timed out in an idle transaction", extra={"handler": self._name, "error": message})
+        return HandlerTimeoutError(message, details=IDLED_OUT)
 
     async def _abandon(self, task: "asyncio.Task[Any]") -> None:
         if self._connection is None:
@@ -154,7 +214,7 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
         first, *others = list_errors(group)
         if (
             connection is not None
-            and isinstance(first, DockyardError)
+            and (isinstance(first, DockyardError) or is_lock_timeout(first))
             and all(type(item) is type(first) for item in others)
         ):
             raise first from group
@@ -162,9 +222,21 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
     except DATABASE_ERRORS as error:
         if sqlstate(error) != STATEMENT_TIMEOUT and not is_unanswered(error):
             raise
+        if is_lock_timeout(error) or (connection is not None and connection.was_blocked):
+            raise _lock_wait_error(invocation.name) from error
         log.exception("handler timed out in a statement", extra={"handler": invocation.name})
         remedy = "the limit is DATABASE_STATEMENT_TIMEOUT_SECONDS, which `SET statement_timeout` can only lower"
         raise HandlerTimeoutError(f"a statement of {invocation.name} did not finish in time; {remedy}") from error
+
+
+def _lock_wait_error(name: str) -> LockTimeoutError:
+    return LockTimeoutError(f"{name} ran out of time while it waited for another transaction's lock; retry")
+
+
+def _has_lost(connection: Connection, task: "asyncio.Task[Any]") -> bool:
+    """Return whether a task that has ended has lost its connection. The driver may not have closed that yet."""
+    error = None if task.cancelled() else task.exception()
+    return connection.is_closed or (error is not None and is_connection_lost(error))
 
 
 def _ignore_error(task: "asyncio.Task[Any]") -> None:

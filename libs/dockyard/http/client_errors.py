@@ -12,8 +12,8 @@ NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, 
 class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
     """An error raised when an HTTP request failed without a response and the server did not process it.
 
-    If a function with `http_client_only=True` rewords this error or a 429, it must raise this class. Any other leaves
-    its call in doubt. So does this one if the client has seen a request that may have been processed.
+    If a function with `http_client_only=True` rewords this error or a 429, it must raise this class. Any other counts
+    as a bug or leaves its call in doubt. The call is always in doubt after a request that may have been processed.
     """
 
 

@@ -22,6 +22,7 @@ from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.backlog_monitor import BacklogMonitor
 from dockyard.db.batch_sql import bigint_arrays, boolean_arrays, double_arrays, integer_arrays, text_arrays
 from dockyard.errors import (
+    BUSY_CODES,
     ROLLOUT_WAIT_SECONDS,
     HandlerTimeoutError,
     InDoubtError,
@@ -413,6 +414,8 @@ def _find_cause(kind: JobKind, error: Exception, *, others_succeed: bool) -> Fai
         return FailureCause.OUTAGE
     if transient is None or isinstance(transient, HandlerTimeoutError | ManualActionRequiredError):
         return FailureCause.OWN
+    if transient.code in BUSY_CODES:
+        return FailureCause.CONTENTION
     if transient.code == UnknownContractError.default_code:
         return FailureCause.ROLLOUT
     if requested_wait_seconds(transient):

@@ -50,6 +50,7 @@ class FailureCause(Enum):
         FINAL: The work must not be attempted again without an operator.
         OUTAGE: A dependency is unavailable, and no other work of this kind succeeds either.
         PARTIAL_OUTAGE: A dependency is unavailable, although other work of this kind succeeds.
+        CONTENTION: Other work had the rows or the connections that this attempt needed.
         THROTTLED: A dependency has asked its caller to wait.
         ROLLOUT: This release cannot read the work, but another may.
     """
@@ -58,6 +59,7 @@ class FailureCause(Enum):
     FINAL = auto()
     OUTAGE = auto()
     PARTIAL_OUTAGE = auto()
+    CONTENTION = auto()
     THROTTLED = auto()
     ROLLOUT = auto()
 
@@ -78,6 +80,7 @@ class FailureLimits:
 # For work that no client waits for.
 UNCOUNTED_SECONDS = {
     FailureCause.OUTAGE: math.inf,
+    FailureCause.CONTENTION: math.inf,
     FailureCause.PARTIAL_OUTAGE: OUTAGE_SECONDS_MAX,
     FailureCause.THROTTLED: OUTAGE_SECONDS_MAX,
     FailureCause.ROLLOUT: ROLLOUT_WAIT_SECONDS,

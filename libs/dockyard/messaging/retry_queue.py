@@ -46,7 +46,7 @@ class RetryQueue:
 
         async def run(job: Job) -> None:
             with process_spans(group, [from_job(job)]) as (delivery,):
-                await executor.submit((job, delivery))
+                await executor.submit((job, delivery), key=job.id)
 
         kind = JobKind(self.kind, run, f"deferred messages of {group}", RETRY)
         self._jobs.declare(replace(kind, concurrency_max=GROUP_SIZE_MAX) if is_grouped else kind)

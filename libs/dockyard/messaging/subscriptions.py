@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import UnknownContractError, check_timeout
 from dockyard.handlers.signatures import check_handler, name_of
@@ -85,7 +86,7 @@ class EventSelector:
             log.warning("consumer ignored an event whose publisher may not publish its type", extra=extra)
             return None
         event = codec.receive(delivery.data)
-        return event if self._when is None or self._when(event) else None
+        return event if self._when is None or self._when(copy_input(event)) else None
 
 
 class Subscription(EventSelector):

@@ -10,6 +10,7 @@ from sqlalchemy import text
 
 from dockyard.commands.command_handler import PrefetchFunction
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.batch_sql import text_arrays
 from dockyard.errors import InDoubtError, RejectedError, UnknownContractError
@@ -231,12 +232,12 @@ class ActionHandler(RegisteredAction[RequestT, ResultT]):
         return plans
 
     async def _load(self, unit: UnitOfWork, commands: Sequence[ActionCommand]) -> object:
-        requests = [command.request for command in commands if command.operation is Operation.DO]
+        requests = [copy_input(command.request) for command in commands if command.operation is Operation.DO]
         return await self._prefetch(Transaction(unit), requests) if self._prefetch and requests else None
 
     async def _perform(self, phase: Phase, request: RequestT, tx: Transaction) -> StoredResult:
         handler = self._get_handler(phase)
-        result = await handler(tx, request)
+        result = await handler(tx, copy_input(request))
         stored = encode_result(name_of(handler), result, self.action.result_codec)
         if contains_nul(self.action.result_codec.to_json(result)):
             raise TypeError(f"the result of {name_of(handler)} has a NUL character, which a saga's log cannot store")

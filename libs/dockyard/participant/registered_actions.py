@@ -10,6 +10,7 @@ from sqlalchemy import text
 from dockyard.clock import is_sortable_id
 from dockyard.commands.command_handler import bind_key, key_transaction_id
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from dockyard.db.transaction_guard import refuse_inside_transaction
@@ -80,7 +81,7 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
         """Perform the action at most once per transaction id, for example from the service's own REST endpoint.
 
         Args:
-            request: Passed to the handler.
+            request: Each run of the handler gets its own copy.
             transaction_id: The id by which the action can be undone. Defaults to `transaction_id_for(key)`.
             key: The client's idempotency key. Without `transaction_id`, it is remembered for
                 `TRANSACTION_HISTORY_RETENTION_DAYS`, or forever if the action has a compensation and no `find` hook.
@@ -101,6 +102,8 @@ class RegisteredAction(ABC, Generic[RequestT, ResultT]):
             if key is None:
                 raise ValueError(f"pass transaction_id or key, so that a retry of {self.action.name} can be recognised")
             transaction_id, key_to_bind = self.transaction_id_for(key), None
+
+        request = copy_input(request)  # The caller may change its own object while the action waits.
         command = ActionCommand(self.action, transaction_id, request=request, client_key=key, fingerprint=fingerprint)
         return cast(ResultT, await self._execute_local(command, key_to_bind))
 

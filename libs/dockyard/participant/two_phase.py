@@ -85,7 +85,10 @@ class TwoPhaseResource:
         try:
             async with self._steps.hold(command.step_key):
                 outcome = await self._executor.submit(
-                    (command, deadline_at), deadline_at=deadline_at, caller_seconds=command.caller_seconds
+                    (command, deadline_at),
+                    key=command.step_key,
+                    deadline_at=deadline_at,
+                    caller_seconds=command.caller_seconds,
                 )
         except ObjectNotInPrerequisiteStateError as error:
             await self.require_support()

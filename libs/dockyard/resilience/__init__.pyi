@@ -11,3 +11,4 @@ from .gcra import RateLimitPolicy as RateLimitPolicy
 from .grpc_service_client import GrpcServiceClient as GrpcServiceClient
 from .http_transport import BREAKER_KEY as BREAKER_KEY
 from .http_transport import ResilientTransport as ResilientTransport
+from .http_transport import read_only_calls as read_only_calls

@@ -23,6 +23,7 @@ import pybreaker
 from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
 
 from dockyard.clock import Clock, SystemClock
+from dockyard.db.transaction_guard import is_refused_by_transaction
 from dockyard.errors import DockyardError, OverloadedError, UnavailableError
 from dockyard.resilience.failure_classification import (
     INVALID_REQUEST_ERRORS,
@@ -248,4 +249,4 @@ def _is_healthy(error: BaseException, seconds: float) -> bool | None:
     failure = as_failure(error)
     if isinstance(error, asyncio.CancelledError) or (failure is not None and failure.code in DEADLINE_CODES):
         return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False
-    return None if isinstance(error, INVALID_REQUEST_ERRORS) else False
+    return None if isinstance(error, INVALID_REQUEST_ERRORS) or is_refused_by_transaction(error) else False

@@ -158,7 +158,7 @@ class AdaptiveConcurrencyLimit:
             self._round = _SampleRound()
 
     def begin_shedding(self) -> None:
-        """Take back the last growth, because the queued work is already late and refusals will take CPU time."""
+        """Undo the last growth, because the queued work is already late and refusals will take CPU time."""
         self._is_shedding = True
         if self._limit > INITIAL_LIMIT and not self._no_load_seconds:
             self._limit = self._clamp(max(self._limit / MAX_GROWTH, INITIAL_LIMIT))

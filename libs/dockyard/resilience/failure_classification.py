@@ -90,7 +90,7 @@ def to_outage(error: Exception, *, uses_sockets: bool = True) -> InDoubtError | 
     return InDoubtError(describe_without_text(error), code=CALL_FAILED, retry_after_seconds=delay)
 
 
-def describe_without_text(error: Exception) -> str:
+def describe_without_text(error: BaseException) -> str:
     """Describe another library's error without its text, which may quote a request or a secret in a URL."""
     if isinstance(error, httpx.HTTPStatusError):
         return f"the outside system responded with {error.response.status_code}"

@@ -2,15 +2,18 @@
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, TypeVar
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from dockyard.clock import SystemClock
+from dockyard.db.transaction_guard import read_only_calls, refuse_outside_change
 from dockyard.errors import PermissionDeniedError, UnauthenticatedError, UnavailableError
 from dockyard.grpc.client import call_unary
 from dockyard.request.metadata import Deadline
+from dockyard.request.sent_requests import begin_request
 from dockyard.resilience.call_policy import CallPolicy
 
 R = TypeVar("R")
@@ -20,6 +23,9 @@ _monotonic = SystemClock().monotonic
 
 class GrpcServiceClient:
     """A gRPC client for one service, with its channel, retry policy and circuit breaker.
+
+    Inside a transaction, use `read`. There `send` and a stub's own methods raise `RuntimeError`, except in
+    `read_only_calls`.
 
     Args:
         name: The service's name in errors and metrics.
@@ -45,7 +51,7 @@ class GrpcServiceClient:
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
-        return stub_class(self._channel)
+        return stub_class(_GuardedChannel(self._channel))
 
     def is_connected(self) -> bool:
         """Return whether the channel has a working connection to a replica of the service, and start one if not."""
@@ -62,12 +68,15 @@ class GrpcServiceClient:
     async def read(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make a read-only unary gRPC call with retries and hedging, all within `timeout_seconds`."""
         deadline = Deadline.after(timeout_seconds, _monotonic())
-        return await self.policy.read(
-            lambda: self.send(method, request, deadline.remaining_seconds(_monotonic())), timeout_seconds
-        )
+        with read_only_calls():
+            return await self.policy.read(
+                lambda: self.send(method, request, deadline.remaining_seconds(_monotonic())), timeout_seconds
+            )
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
+        refuse_outside_change(f"`send` a gRPC call to {self.name}, rather than `read`,")
+
         with self.translate_access_errors():
             return await call_unary(method, request, timeout_seconds, self.metadata, self.address)
 
@@ -83,3 +92,24 @@ class GrpcServiceClient:
             raise UnavailableError(
                 f"{self.name} refused the call: {error.message}", code="peer-access-denied"
             ) from error
+
+
+class _GuardedChannel:
+    """The channel of a stub. It sees the calls that bypass `read` and `send`, such as streams."""
+
+    def __init__(self, channel: Any) -> None:
+        self._channel = channel
+        self.unary_unary = partial(self._create_method, "unary_unary")
+        self.unary_stream = partial(self._create_method, "unary_stream")
+        self.stream_unary = partial(self._create_method, "stream_unary")
+        self.stream_stream = partial(self._create_method, "stream_stream")
+
+    def _create_method(self, kind: str, path: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
+        method = getattr(self._channel, kind)(path, *args, **kwargs)
+
+        def call(*request: Any, **options: Any) -> Any:
+            refuse_outside_change(f"call the gRPC method {path}")
+            begin_request()  # An enclosing outside call may now have an effect.
+            return method(*request, **options)
+
+        return call

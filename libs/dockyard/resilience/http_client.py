@@ -22,6 +22,7 @@ from dockyard.resilience.http_transport import (
     RESPONSE_BYTES_MAX,
     HttpCall,
     ResilientTransport,
+    refuse_change_in_transaction,
 )
 
 
@@ -69,6 +70,7 @@ class ResilientHttpClient(httpx.AsyncClient):
         proxy = parse_proxy(policy.peer, options.pop("proxy", None) or (proxy_for(base_url) if trust_env else None))
         verify = _create_ssl_context(options.pop("verify", True), options.pop("cert", None), trust_env=trust_env)
         pool = HttpClientConnectionPool(policy.peer, policy.calls_max, response_bytes_max, proxy, verify)
+        self._peer = policy.peer
         self._call = ContextVar[_Call]("http_call")
         self._deadline_seconds = deadline_seconds
         self._keeps_cookies = isinstance(options.get("cookies"), CookieJar)
@@ -88,6 +90,9 @@ class ResilientHttpClient(httpx.AsyncClient):
 
     async def send(self, request: httpx.Request, *, stream: bool = False, **options: Any) -> httpx.Response:
         """Send an HTTP request under the call policy, with its retries, circuit breaker and bulkhead."""
+        # The transport would also refuse the POST with which an `httpx.Auth` renews its token for a lookup.
+        refuse_change_in_transaction(request, self._peer)
+
         request.extensions.setdefault("timeout", self.timeout.as_dict())
         attempt_seconds = get_attempt_seconds(request) or request.extensions["timeout"].get("read")
         if not (attempt_seconds or self._deadline_seconds or stream):

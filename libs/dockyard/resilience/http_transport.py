@@ -9,6 +9,8 @@ import httpx
 from opentelemetry import baggage, propagate
 from opentelemetry.trace import Span, SpanKind
 
+from dockyard.db.transaction_guard import read_only_calls as read_only_calls  # noqa: PLC0414  (exported)
+from dockyard.db.transaction_guard import refuse_outside_change
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.http.client_errors import NOT_SENT_ERRORS, to_http_error
 from dockyard.request.sent_requests import begin_request
@@ -59,6 +61,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
     also `UnavailableError` (no effect) or `InDoubtError`. A successful response is covered only up to its headers.
     Requests carry the trace context but no baggage, which may contain personal data.
 
+    Inside a Dockyard transaction, a request that may change something raises `RuntimeError`. See `read_only_calls`.
+
     Args:
         peer: The dependency's name in errors and metrics, or a service's policy for it.
         transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy` and `http2`
@@ -108,6 +112,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         await self._transport.aclose()
 
     def _begin_call(self, request: httpx.Request) -> HttpCall:
+        refuse_change_in_transaction(request, self._policy.peer)
+
         read_seconds = request.extensions.get("timeout", {}).get("read") or 0
         is_in_doubt = bool(request.extensions.get(EARLIER_ATTEMPT_IN_DOUBT))
         return HttpCall(self._deadline_seconds or max(DEADLINE_SECONDS, read_seconds), is_in_doubt)
@@ -209,6 +215,12 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         finally:
             span.end()
         self._ok_durations.observe(loop.time() - started_at)
+
+
+def refuse_change_in_transaction(request: httpx.Request, peer: str) -> None:
+    """Raise `RuntimeError` inside a transaction, unless the request only reads. A rollback cannot undo even a PUT."""
+    if request.method not in SAFE_METHODS:
+        refuse_outside_change(f"send a {request.method} request to {peer}")
 
 
 async def _buffer(stream: httpx.AsyncByteStream) -> httpx.ByteStream:

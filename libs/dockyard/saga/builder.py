@@ -39,7 +39,7 @@ from dockyard.saga.definition import (
     WaitActivity,
     is_valid_timeout,
 )
-from dockyard.saga.run import Failure, PendingStep, SagaRun, SagaStep
+from dockyard.saga.run import Failure, PendingStep, SagaRun, SagaStep, fresh_run
 from dockyard.saga.selection import DECLARED_NAME_LENGTH_MAX, expand, read_items, read_rejected_items, select
 from dockyard.transaction import Transaction
 
@@ -281,7 +281,8 @@ class Saga(Generic[InputT]):
             when: A plain function `(run)`. If it returns a false value, the step and its compensation are skipped, and
                 `run.get(step)` is None. Its value is stored before the step is sent. The pivot cannot have one.
             on_pending: A local function `(tx, run, pending)` that takes effect once, when the action is first pending.
-                It gets a `PendingStep`, and may run after `on_abort`. If it raises, the attempt has failed.
+                It gets a `PendingStep`, and may run after `on_abort`. If it raises, the attempt has failed. It is
+                not retried if the next attempt already gets the action's result.
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The timeout of each attempt. Defaults to 5 seconds more than the action's timeout, if its
                 contract or this service declares one, and otherwise to 5.
@@ -681,9 +682,13 @@ class Saga(Generic[InputT]):
         steps = self._declaration.at_version(self.version).steps.values()
         remote = (step for step in steps if isinstance(step.do, RemoteActivity))
         declared = (step for step in remote if not step.is_external)
-        selected = (expand(step, select(step, run)) if step.selector else [step] for step in declared)
+        selected = (expand(step, select(step, fresh_run(run))) if step.selector else [step] for step in declared)
         activities = (step.do for items in selected for step in items if isinstance(step.do, RemoteActivity))
-        return [(activity.action, activity.build_request(run)) for activity in activities if activity.build_request]
+        return [
+            (activity.action, activity.build_request(fresh_run(run)))
+            for activity in activities
+            if activity.build_request
+        ]
 
     def _derive(self, variant: Variant) -> Self:
         if self._variant.mode is not ExecutionMode.IMMEDIATE:

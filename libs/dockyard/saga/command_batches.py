@@ -17,6 +17,7 @@ import msgspec
 from dockyard.batching.batcher import Batcher, BatchResultPendingError
 from dockyard.clock import Clock
 from dockyard.errors import (
+    BUSY_CODES,
     WAIT_MAX,
     DockyardError,
     HandlerTimeoutError,
@@ -192,7 +193,7 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
             return _when_done(outcome.outcome, lambda done: convert(done.result()))
         if isinstance(outcome, UnavailableError) and outcome.code == HandlerTimeoutError.default_code:
             return InDoubtError(outcome.message, code=outcome.code)
-        if isinstance(outcome, UnavailableError) and outcome.code == UnknownContractError.default_code:
+        if isinstance(outcome, UnavailableError) and outcome.code in {UnknownContractError.default_code, *BUSY_CODES}:
             return InDoubtError(outcome.message, code=outcome.code, retry_after_seconds=get_retry_after(outcome))
         is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
         return in_doubt_error if is_unstored_rejection or isinstance(outcome, UnavailableError) else outcome

@@ -18,7 +18,7 @@ from dockyard.saga.compiler import CompiledSaga
 from dockyard.saga.coordinator_runtime import CoordinatorRuntime, other_steps_error
 from dockyard.saga.definition import NOTHING_TO_UNDO, RemoteActivity, Step
 from dockyard.saga.log import ENDED, StoredSaga
-from dockyard.saga.run import SagaRun
+from dockyard.saga.run import SagaRun, fresh_run
 from dockyard.saga.selection import step_key
 from dockyard.saga.state_machine import fold
 from dockyard.saga.step_invoker import to_storable
@@ -72,7 +72,7 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
     async def _load_run(self, call: ExternalCall, *, is_compensating: bool) -> SagaRun[Any]:
         key = BarrierKey(call.transaction_id, call.step, Operation.UNDO if is_compensating else Operation.DO)
         if (run := self._get_runtime().external_steps.runs.get(key)) is not None:
-            return run
+            return fresh_run(run)
         stored = await self._load_saga(call)
         if stored is None or stored.status == ENDED:
             raise self._ended_error()

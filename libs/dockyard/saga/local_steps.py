@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.handlers.executor import Executor
 from dockyard.handlers.watchdog import Invocation
@@ -37,7 +38,7 @@ from dockyard.saga import decisions
 from dockyard.saga.definition import LOCAL, Activity, Decision, LocalActivity
 from dockyard.saga.log import LogAppendRequest
 from dockyard.saga.postgres_log import append_records, hold_ownership
-from dockyard.saga.run import SagaRun
+from dockyard.saga.run import SagaRun, fresh_run
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt, to_storable
 from dockyard.transaction import Transaction
@@ -137,7 +138,7 @@ async def _run(unit: UnitOfWork, group: Sequence[_LocalWork]) -> list[Outcome]:
 
 async def _load(unit: UnitOfWork, group: Sequence[_LocalWork]) -> object:
     prefetch = group[0].activity.prefetch
-    return await prefetch(Transaction(unit), [work.run for work in group]) if prefetch else None
+    return await prefetch(Transaction(unit), [fresh_run(work.run) for work in group]) if prefetch else None
 
 
 async def _plan(
@@ -153,7 +154,7 @@ def _plan_one(unit: UnitOfWork, work: _LocalWork, verdict: BarrierVerdict) -> Ne
     if action.code:
         return NO_EFFECT  # The step was rejected, so there is nothing to compensate.
     activity = work.activity
-    invoke = partial(_invoke_handler, unit, work, activity.argument or action.result)
+    invoke = partial(_invoke_handler, unit, work, copy_input(activity.argument) or action.result)
     return NewInvocation(
         Invocation(activity.name, invoke, activity.timeout_seconds, work.variables),
         lambda error: activity.may_fail and is_final_refusal(error),
@@ -163,5 +164,5 @@ def _plan_one(unit: UnitOfWork, work: _LocalWork, verdict: BarrierVerdict) -> Ne
 async def _invoke_handler(unit: UnitOfWork, work: _LocalWork, action_result: Any) -> StoredResult:
     assert work.activity.handler is not None
     tx = Transaction(unit, work.run.id, step_key(work.activity.key, work.run.saga_id))
-    result = await work.activity.handler(tx, work.run, action_result)
+    result = await work.activity.handler(tx, fresh_run(work.run), action_result)
     return StoredResult(result=to_storable(result))

@@ -24,7 +24,7 @@ class FaultKind(StrEnum):
 
     Attributes:
         UNAVAILABLE: The command had no effect, and can be retried.
-        QUEUED: The same, because the participant was too busy to begin it.
+        QUEUED: The same, because the participant was too busy to begin it, or other work had its rows.
         NO_RESPONSE: The command may have taken effect. The participant is unreachable or still working on it.
         IN_DOUBT: The command may have taken effect. The participant is reachable but fails for this saga, so the
             attempt always counts towards the retry limit.
@@ -145,7 +145,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
 
     `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`), or
     waits for a participant's queue or next release. The attempt then does not count towards the retry limit, unless
-    `kind` is `IN_DOUBT`. `wait_seconds` is positive if the participant or an outside system has asked for a pause.
+    it `is_own_failure`. `wait_seconds` is positive if the participant or an outside system has asked for a pause.
     `is_bug` is true if the step's code has raised an unexpected exception, which `message` names. The step `gives_up`
     if waiting longer would outlast the saga's limit.
     """
@@ -158,6 +158,11 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     wait_seconds: float = 0.0
     is_bug: bool = False
     gives_up: bool = False
+
+    @property
+    def is_own_failure(self) -> bool:
+        """True if the step itself has failed, with or without an effect, rather than met an outage."""
+        return self.kind is FaultKind.IN_DOUBT or (self.kind is FaultKind.UNAVAILABLE and self.is_bug)
 
 
 class PivotDecided(BaseLogEntry, frozen=True, tag="PivotDecided"):
@@ -195,6 +200,11 @@ class UndoFailed(BaseLogEntry, frozen=True, tag="UndoFailed"):
     message: str
     kind: FaultKind = FaultKind.IN_DOUBT
     wait_seconds: float = 0.0
+
+    @property
+    def is_own_failure(self) -> bool:
+        """True if the compensation itself has failed, rather than met an outage."""
+        return self.kind is FaultKind.IN_DOUBT
 
 
 class CancelRequested(BaseLogEntry, frozen=True, tag="CancelRequested"):

@@ -181,7 +181,7 @@ class SagaRun(StepResults, Generic[InputT]):
 
     @cached_property
     def input(self) -> InputT:
-        """The value with which the saga was started."""
+        """The value with which the saga was started. A change to it lasts only for this call of the function."""
         return decode_stored(self._input_codec, self._stored_input)
 
     @property
@@ -194,6 +194,13 @@ class SagaRun(StepResults, Generic[InputT]):
         if self._failure is None:
             raise LookupError("run.failure is available only in compensations, on_failure and on_abort")
         return self._failure
+
+
+def fresh_run(run: SagaRun[InputT]) -> SagaRun[InputT]:
+    """Return a run for one call of an application's function. It decodes its own input, which the call may change."""
+    return SagaRun(
+        run._input_codec, run._mode, run.saga_id, run._stored_input, run._results, run._failure, siblings=run._siblings
+    )
 
 
 class SagaStatus(StepResults):

@@ -74,10 +74,12 @@ def select(step: Step, run: SagaRun[Any]) -> SelectionEntry:
     requests = list(islice(items.function(run), items.items_max + 1))
     if len(requests) > items.items_max:
         raise ValueError(f"there are more than items_max={items.items_max} items")
+
+    stored = tuple(map(step.do.action.request_codec.to_json, requests))  # First, because `key` may change a request.
     keys = tuple(str(_check_value("key", items.key(request))) for request in requests)
     if repeated := [key for key, count in Counter(keys).items() if count > 1]:
         raise ValueError(f"two items have the same key {to_safe_text(repeated[0], 60)!r}; make `key` unique")
-    return ItemsDecided(step.name, keys, tuple(map(step.do.action.request_codec.to_json, requests)))
+    return ItemsDecided(step.name, keys, stored)
 
 
 def _check_value(option: str, value: object) -> object:

@@ -367,7 +367,7 @@ def is_urgent(saga: SagaPlan, state: SagaState) -> bool:
 
 def _is_uncounted_attempt(phase: SagaPhase, entry: StepFailed | UndoFailed) -> bool:
     waits = phase is not SagaPhase.RUNNING or (isinstance(entry, StepFailed) and entry.awaits_recovery)
-    return waits and entry.kind is not FaultKind.IN_DOUBT
+    return waits and not entry.is_own_failure
 
 
 def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
@@ -388,7 +388,7 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
         case StepFailed(kind=kind, message=message):
             in_doubt = before.in_doubt or kind not in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
             failed = replace(before, in_doubt=in_doubt, message=message)
-            if kind is FaultKind.IN_DOUBT:
+            if entry.is_own_failure:
                 return replace(failed, failures=before.failures + 1, code=INTERNAL if entry.is_bug else str(kind))
             attempts = before.unreachable_attempts + 1
             return replace(

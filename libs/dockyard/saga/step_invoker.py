@@ -15,6 +15,7 @@ from opentelemetry import trace
 
 from dockyard.clock import Clock
 from dockyard.errors import (
+    BUSY_CODES,
     WAIT_MAX,
     DockyardError,
     HandlerTimeoutError,
@@ -23,11 +24,9 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
     UnknownContractError,
-    VersionConflictError,
     format_error,
 )
 from dockyard.execution_mode import ExecutionMode
-from dockyard.handlers.executor import QUEUE_TIMEOUT
 from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.external.functions import ATTEMPT_MARGIN_SECONDS
@@ -74,8 +73,6 @@ from dockyard.telemetry.tracing import record_error
 NO_RESPONSE_CODES = frozenset(
     {"timeout", "grpc-deadline-exceeded", "grpc-unavailable", "grpc-cancelled", "stream-lost"}
 )
-# The codes of a participant that is up, and has served other requests first.
-BUSY_CODES = frozenset({QUEUE_TIMEOUT, VersionConflictError.default_code})
 RECENT_SECONDS = 1.0
 DETAIL_LENGTH_MAX = 8192
 
@@ -280,8 +277,9 @@ class StepInvoker:
                 await self._execute(hook, attempt)
             except DockyardError as error:
                 problem = to_safe_text(format_error(error.code, f"{hook.name} failed: {error.message}"))
-                # Not QUEUED, which would mean that the pending action needs no compensation.
-                kind = FaultKind.NO_RESPONSE if error.code in BUSY_CODES else FaultKind.IN_DOUBT
+                is_outage = isinstance(error, UnavailableError) and not isinstance(error, HandlerTimeoutError)
+                # Not UNAVAILABLE or QUEUED, which would mean that the pending action needs no compensation.
+                kind = FaultKind.NO_RESPONSE if is_outage else FaultKind.IN_DOUBT
                 return StepFailed(step.name, attempt.number, kind, problem)
         return StepPending(step.name, message, until, details)
 

@@ -649,6 +649,7 @@ class Service(Generic[S]):
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
 
         `dockyard.resilience.ResilientTransport` says which requests are retried, and what they return or raise.
+        Inside a transaction, the client only reads: see `dockyard.resilience.read_only_calls`.
 
         Failing requests with the same value in the request extension `BREAKER_KEY` count once towards opening the
         breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have processed an earlier

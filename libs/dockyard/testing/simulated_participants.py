@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from dockyard.context.inputs import copy_input
 from dockyard.db.transaction_guard import TransactionGuard
 from dockyard.errors import DockyardError, InDoubtError, PendingError, RejectedError, UnavailableError
 from dockyard.eventsourcing.aggregate import checking_aggregates
@@ -17,7 +18,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.results import is_final_refusal
 from dockyard.saga.compiler import DECISION_STEPS, CompiledSaga
 from dockyard.saga.definition import Activity, LocalActivity, OtherSteps, RemoteActivity, Step, StepKind, WaitActivity
-from dockyard.saga.run import SagaRun, SagaStep
+from dockyard.saga.run import SagaRun, SagaStep, fresh_run
 from dockyard.saga.selection import step_key
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.saga.waits import SignalOutcome, pending_error, timed_out_error
@@ -103,13 +104,13 @@ class ScriptedParticipants:
             return {activity.step or activity.action.name: False}  # No other saga is simulated.
         step = self.declared.get(attempt.step.partition(":")[0])
         if isinstance(activity, LocalActivity):
-            return await self._execute_local(activity, step, attempt, attempt.run)
+            return await self._execute_local(activity, step, attempt, fresh_run(attempt.run))
         assert isinstance(activity, RemoteActivity)
         if activity.build_request is not None and not activity.function:
             self.requests.append((attempt.step, activity.action.request_codec.decode(attempt.request)))
         try:
             return self._answer(
-                step, attempt, attempt.run if activity.function else dict(self.requests).get(attempt.step)
+                step, attempt, attempt.run if activity.function else copy_input(dict(self.requests).get(attempt.step))
             )
         except RejectedError as rejection:
             raise _stored(rejection) from None
@@ -153,7 +154,7 @@ class ScriptedParticipants:
         try:
             if step and not is_hook and (Operation(attempt.operation), step.name) in self._scripts:
                 return self._answer(step, attempt, run)
-            argument = activity.argument
+            argument = copy_input(activity.argument)
             if step and activity.operation is Operation.UNDO:
                 if (key_of_result := SagaStep[Any](step)) not in run:
                     return None  # The step has not committed.

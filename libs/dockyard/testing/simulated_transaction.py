@@ -9,6 +9,7 @@ from typing import Any, NoReturn, TypeVar, cast
 import pytest
 
 from dockyard.clock import IdGenerator
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.eventsourcing.aggregate import Aggregate, take_pending, watch
 from dockyard.eventsourcing.tracking import check_new, check_version
@@ -114,7 +115,7 @@ class SimulatedTransaction(Transaction):
     def publish(self, topic: Topic, event: object, *, key: str | None = None, lazy: bool = False) -> None:
         """Record an event, if the topic can carry it."""
         encode_event(topic, event, self.id if key is None else key)
-        self.store.events.append(event)
+        self.store.events.append(copy_input(event))
 
     def schedule(
         self,
@@ -129,7 +130,7 @@ class SimulatedTransaction(Transaction):
         due_at = self.now + check_due_time(command, after, at, self.now)
         key = self.new_id("tmr") if key is None else key
         encode_timer(command, request, key)
-        self.store.timers[command.name, key] = ScheduledTimer(command, request, due_at, key)
+        self.store.timers[command.name, key] = ScheduledTimer(command, copy_input(request), due_at, key)
 
     def cancel_timer(self, command: TimerCommand[Any], key: str) -> None:
         """Forget a timer."""
@@ -159,7 +160,7 @@ class SimulatedTransaction(Transaction):
 
     def start_saga(self, saga: NewSaga, start: Callable[[], None]) -> None:
         """Record a new saga, unless its id is in use."""
-        first = self.store.sagas.setdefault(saga.saga_id, saga)
+        first = self.store.sagas.setdefault(saga.saga_id, saga._replace(input=copy_input(saga.input)))
         is_same = (first.saga.plan.name, first.business_key) == (saga.saga.plan.name, saga.business_key)
         if not is_same or find_change(first.input, saga.input):
             raise id_reused_error(saga.saga_id, first.saga.plan.name)

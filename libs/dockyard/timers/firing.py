@@ -101,7 +101,7 @@ def declare_firing(
         open_span = child_span if is_deadline else root_span
         attributes = {names.TRANSACTION_ID: job.key} if category == "timer" else None
         with use_context(restore_context(job.traceparent)), open_span(f"{category} {name}", attributes=attributes):
-            await executor.submit(job)
+            await executor.submit(job, key=job.id)
         return None
 
     context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY, ensure_job=ensure_job))

@@ -9,7 +9,18 @@ import httpx
 import pytest
 from aiohttp import web
 
-from dockyard import Action, ExternalCall, RejectedError, RetryPolicy, Saga, Service, ServiceSettings, UnavailableError
+from dockyard import (
+    Action,
+    ExternalCall,
+    InDoubtError,
+    NotFoundError,
+    RejectedError,
+    RetryPolicy,
+    Saga,
+    Service,
+    ServiceSettings,
+    UnavailableError,
+)
 from tests.integration.coordinator.trips import TripRequest
 from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, run_service, together
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
@@ -34,6 +45,22 @@ def post(*urls: str) -> Attempt:
 
 async def raise_own_error(client: httpx.AsyncClient) -> None:
     raise UnavailableError("the bank is down")
+
+
+def fail_after(*urls: str, error: type[Exception] = KeyError) -> Attempt:
+    async def attempt(client: httpx.AsyncClient) -> None:
+        await post(*urls)(client)
+        raise error("unknown country")
+
+    return attempt
+
+
+async def fail_in_a_task(client: httpx.AsyncClient) -> None:
+    async def fail() -> None:
+        raise KeyError("unknown country")
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(fail())
 
 
 async def use_other_client(client: httpx.AsyncClient) -> None:
@@ -62,9 +89,17 @@ def reject_beside(*urls: str) -> Attempt:
 class Billing:
     """A saga that gives up after the given attempts. Any later one succeeds."""
 
-    def __init__(self, form: str, attempts: list[Attempt], *, http_client_only: bool = True) -> None:
+    def __init__(
+        self,
+        form: str,
+        attempts: list[Attempt],
+        *,
+        http_client_only: bool = True,
+        outage_wait_seconds: float = 0,
+        pivot: bool = False,
+    ) -> None:
         self.service, self.seen = Service("trips"), list[str]()
-        self.saga = Saga("bill", input=TripRequest, retry=RetryPolicy(1, 0, 0), outage_wait_seconds=0)
+        self.saga = Saga("bill", input=TripRequest, retry=RetryPolicy(1, 0, 0), outage_wait_seconds=outage_wait_seconds)
         bank, remaining = self.service.http_client("bank", attempts_max=1, timeout=WAIT_TIMEOUT_SECONDS), attempts[:]
         options: dict[str, Any] = {"http_client_only": http_client_only, "timeout_seconds": WAIT_TIMEOUT_SECONDS}
 
@@ -76,7 +111,12 @@ class Billing:
         async def refund(call: ExternalCall, *_: Any) -> None:
             self.seen.append("refunded")
 
-        if form == "step":
+        if form == "step" and pivot:
+            self.saga.external(pivot=True, retry=RetryPolicy(1, 0, 0), **options)(charge)
+        elif pivot:
+            self.action = self.service.external_action(CHARGE, **options)(charge)
+            self.saga.step(CHARGE, lambda run: run.input, pivot=True, retry=RetryPolicy(1, 0, 0))
+        elif form == "step":
             self.saga.external(**options)(charge).compensate(refund)
         else:
             self.action = self.service.external_action(CHARGE, **options)(charge)
@@ -111,6 +151,12 @@ CASES: dict[str, tuple[list[Attempt], bool, bool]] = {
     "second request refused": ([post("/200", NOWHERE)], True, True),
     "second attempt refused": ([post("/500"), post(NOWHERE)], True, True),
     "own error": ([raise_own_error], True, True),
+    "own doubt": ([fail_after(error=InDoubtError)], True, True),
+    "not found": ([fail_after(error=NotFoundError)], True, False),
+    "bug in a task": ([fail_in_a_task], True, False),
+    "bug after a request": ([fail_after("/200")], True, True),
+    "bug after doubt": ([post("/500"), fail_after()], True, True),
+    "bug not declared": ([fail_after()], False, True),
     "other client": ([use_other_client], True, True),
     "not declared": ([post(NOWHERE)], False, True),
     "rejected task": ([reject_beside()], True, False),
@@ -135,7 +181,34 @@ async def test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up(
         assert await trips.rows("SELECT FROM dockyard.external_calls") == []
 
 
-async def test_a_task_that_outlives_a_dropped_call_cannot_send(settings: ServiceSettings) -> None:
+@pytest.mark.parametrize("form", ["step", "action"])
+async def test_a_bug_before_any_request_counts_and_is_dropped(settings: ServiceSettings, form: str) -> None:
+    billing = Billing(form, [fail_after()], outage_wait_seconds=600)
+    async with billing.running(settings, background_tasks=True):
+        status = await billing.sagas.run(billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
+
+    assert (status.state, billing.seen) == ("compensated", [])
+    assert status.failure is not None
+    assert status.failure.code == "internal"
+    assert "KeyError" in status.failure.message
+
+
+@pytest.mark.parametrize("form", ["step", "action"])
+async def test_a_saga_that_a_bug_has_parked_keeps_its_call(settings: ServiceSettings, form: str) -> None:
+    billing = Billing(form, [fail_after()], pivot=True)
+    async with billing.running(settings, background_tasks=True) as trips:
+        status = await billing.sagas.run(billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None)
+        assert (status.state, billing.seen) == ("parked", [])
+
+        if form == "action":
+            await trips.rows("UPDATE dockyard.external_calls SET failed_at = now() - interval '2 days'")
+            await trips.rows("UPDATE dockyard.jobs SET due_at = now()")
+            await billing.action.recover()
+            assert await trips.rows("SELECT attempts_in_doubt FROM dockyard.external_calls") == [(0,)]
+
+
+@pytest.mark.parametrize("fail", [post(NOWHERE), fail_after()], ids=["refused", "bug"])
+async def test_a_task_that_outlives_a_dropped_call_cannot_send(settings: ServiceSettings, fail: Attempt) -> None:
     may_send, late = asyncio.Event(), []
 
     async def attempt(client: httpx.AsyncClient) -> None:
@@ -144,7 +217,7 @@ async def test_a_task_that_outlives_a_dropped_call_cannot_send(settings: Service
             await post("/200")(client)
 
         late.append(asyncio.gather(send_later()))
-        await post(NOWHERE)(client)
+        await fail(client)
 
     billing = Billing("step", [attempt])
     async with billing.running(settings, background_tasks=True):

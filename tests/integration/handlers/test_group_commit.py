@@ -58,7 +58,7 @@ async def test_handler_that_ends_the_shared_session_neither_loses_nor_repeats_wr
 
 
 @pytest.mark.parametrize("uses_get", [True, False], ids=["get", "select"])
-async def test_locking_a_row_refreshes_the_copy_that_the_group_has_already_loaded(
+async def test_locking_a_row_never_returns_a_stale_copy_that_the_group_has_loaded(
     hotels_url: str, uses_get: bool
 ) -> None:
     service = Service("hotels")
@@ -74,7 +74,7 @@ async def test_locking_a_row_refreshes_the_copy_that_the_group_has_already_loade
     @block.prefetch
     async def load(tx: Transaction, requests: Sequence[Rooms]) -> Sequence[Hotel]:
         unlocked = (await tx.session.scalars(select(Hotel))).all()
-        await rows(hotels_url, "UPDATE hotels SET free = 5")  # Another replica.
+        await rows(hotels_url, "UPDATE hotels SET free = 5 WHERE free > 5")  # Another replica, once.
         return unlocked
 
     async with run_service(service, hotels_url) as hotels:

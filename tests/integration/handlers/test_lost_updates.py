@@ -15,7 +15,7 @@ from sqlalchemy.orm.attributes import flag_modified
 
 from dockyard import ExternalCall, NotFoundError, RejectedError, Saga, Service, Transaction, UnavailableError
 from dockyard.db import lost_updates
-from dockyard.handlers import executor
+from dockyard.handlers import executor, setbacks
 from tests.conftest import DatabaseFactory
 from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note, Notebook
 from tests.support.running_service import LONG_TIMEOUTS, RunningService, describe, rows, run_service, together
@@ -162,7 +162,7 @@ async def test_a_handler_runs_again_if_the_row_that_it_writes_has_changed(
 
 
 async def test_losers_do_not_fail_each_other(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(executor, "REPEAT_WAIT_SECONDS_MAX", WAIT_TIMEOUT_SECONDS)
+    monkeypatch.setattr(setbacks, "MAX_REPEAT_WAIT_SECONDS", WAIT_TIMEOUT_SECONDS)
     replicas, runs, all_have_read = [Service("notes"), Service("notes")], list[Note](), asyncio.Barrier(4)
 
     async def use(tx: Transaction, note: Note) -> None:
@@ -189,19 +189,19 @@ async def test_a_loser_that_hangs_does_not_stop_the_others(url: str) -> None:
         card.uses += 1
 
     async with run_service(service, url, **LONG_TIMEOUTS) as running, running.context.database.engine.begin() as hung:
-        assert await hung.scalar(executor.TRY_LOCK_REPEATS, {"row": "Card (1,)"})
+        assert await hung.scalar(setbacks.TRY_LOCK_REPEATS, {"row": "Card (1,)"})
         await lose_once(Note(""), key=None)
         assert await hung.scalar(select(Card.uses)) == 2
 
 
 async def test_a_loser_keeps_time_for_its_repeat(running: RunningService, monkeypatch: pytest.MonkeyPatch) -> None:
     ticks = count(step=0.1)
-    monkeypatch.setattr(executor, "MONOTONIC", lambda: next(ticks))
+    monkeypatch.setattr(setbacks, "MONOTONIC", lambda: next(ticks))
 
     async with running.context.database.engine.begin() as hung:
-        assert await hung.scalar(executor.TRY_LOCK_REPEATS, {"row": "row"})
+        assert await hung.scalar(setbacks.TRY_LOCK_REPEATS, {"row": "row"})
         async with running.service.transaction() as tx:
-            await executor._wait_for_other_repeats(tx.unit, "row", begin_by=0.9)
+            await setbacks.wait_for_other_repeats(tx.connection, "row", begin_by=0.9)
 
     assert next(ticks) < 0.9
 
@@ -265,6 +265,7 @@ async def test_repeats_are_bounded_and_cost_no_attempt_and_no_outside_call(
     url: str, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(executor, "CONFLICT_REPEATS_MAX", 1)
+    monkeypatch.setattr(setbacks, "MAX_CONTESTED_ROWS", 0)  # Like work on many rows, the handler cannot lock first.
     service, calls, deposits = Service("notes"), list[Note](), [DEPOSIT] * 7
     saga = Saga("pay", input=Note, retry=ONE_ATTEMPT, completion_retry=ONE_ATTEMPT, outage_wait_seconds=0)
 

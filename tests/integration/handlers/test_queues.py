@@ -17,6 +17,7 @@ from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 SET_FREE = text("UPDATE hotels SET free = :free WHERE name = :name")
 SLEEP = text("SELECT pg_sleep(600)")
+HAS_QUEUED = "SELECT 1 FROM dockyard.saga_log WHERE saga_id = $1 AND entry->>'kind' = 'queued'"
 LONG = WAIT_TIMEOUT_SECONDS
 # With the default pool size.
 INVOCATIONS_PER_HANDLER = 6
@@ -101,13 +102,13 @@ async def test_an_invocation_fails_when_it_has_waited_too_long_for_its_turn(
     assert (list(map(describe, outcomes)), set(finished)) == (["queue-timeout"], {"alpha"})
 
 
-async def test_only_attempts_that_never_began_are_not_counted(hotels_url: str) -> None:
+async def test_attempts_that_only_waited_are_not_counted(hotels_url: str) -> None:
     service, gate, once = Service("hotels"), Gate(), RetryPolicy(1, 0, 0.05)
     slow = service.action(Action("hotels", "slow", request=Rooms), timeout_seconds=LONG)(gate.wait)
     update = service.action(Action("hotels", "update", request=Rooms))(set_free)
     queued, locked = (Saga(name, input=Rooms, outage_wait_seconds=0) for name in ("queued", "locked"))
     for saga, handler in ((queued, slow), (locked, update)):
-        saga.step(handler.action, lambda run: run.input, compensate=False, retry=once, timeout_seconds=1)
+        saga.step(handler.action, lambda run: run.input, compensate=False, retry=once, timeout_seconds=3)
     sagas = service.coordinator(queued, locked)
 
     async with run_service(service, hotels_url, background_tasks=True) as hotels, asyncio.TaskGroup() as group:
@@ -115,11 +116,13 @@ async def test_only_attempts_that_never_began_are_not_counted(hotels_url: str) -
             group.create_task(slow(Rooms(), key=str(number)))
         await gate.until_reached(INVOCATIONS_PER_HANDLER)
         waiting = await sagas.run(queued, Rooms(), wait_seconds=0, key=None)
-        await until(lambda: rows(hotels_url, "SELECT 1 FROM dockyard.saga_log WHERE entry->>'kind' = 'queued'"))
+        await until(lambda: rows(hotels_url, HAS_QUEUED, waiting.saga_id))
         async with hotels.locking("SELECT FROM hotels FOR UPDATE"):
-            assert (await sagas.run(locked, Rooms(), wait_seconds=LONG, key=None)).state == "compensated"
+            blocked = await sagas.run(locked, Rooms(), wait_seconds=0, key=None)
+            await until(lambda: rows(hotels_url, HAS_QUEUED, blocked.saga_id))
         gate.opened.set()
         assert (await sagas.wait(waiting.saga_id, LONG)).state == "completed"
+        assert (await sagas.wait(blocked.saga_id, LONG)).state == "completed"
 
 
 @pytest.mark.parametrize(("contract_seconds", "handler_seconds"), [(100, None), (None, 100)])

@@ -4,15 +4,103 @@ from tests.mutants.mutant import Mutant
 
 ISOLATION = "tests/integration/handlers/test_handler_isolation.py"
 STRAIGHT_PATH = "tests/integration/handlers/test_straight_path.py"
+PROGRESS = "tests/integration/handlers/test_progress.py"
 QUEUES = "tests/integration/handlers/test_queues.py"
 SHARED_OBJECTS = "tests/integration/handlers/test_shared_objects.py"
 LOST_UPDATES = "tests/integration/handlers/test_lost_updates.py"
+ROW_LOCKS = "tests/integration/handlers/test_row_locks.py"
+COLUMN_TYPES = "tests/integration/handlers/test_column_types.py"
 RUNS_AGAIN = f"{LOST_UPDATES}::test_a_handler_runs_again_if_the_row_that_it_writes_has_changed"
 BOUNDED = f"{LOST_UPDATES}::test_repeats_are_bounded_and_cost_no_attempt_and_no_outside_call"
 OUTCOMES = "tests/integration/handlers/test_outcomes.py"
 EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
+SAME_INPUT = "tests/integration/handlers/test_same_input.py"
 
 MUTANTS = (
+    Mutant(
+        "progress: a loser never locks its row first",
+        "libs/dockyard/handlers/setbacks.py",
+        "        if self.locks_first:",
+        "        if False:",
+        (f"{PROGRESS}::test_a_slow_handler_wins_after_three_losses",),
+    ),
+    Mutant(
+        "progress: losses are forgotten between attempts",
+        "libs/dockyard/handlers/executor.py",
+        "self._keep(key, setbacks)",
+        "pass",
+        (f"{PROGRESS}::test_losses_add_up_over_the_attempts_of_a_step",),
+    ),
+    Mutant(
+        "progress: a handler keeps losing in silence",
+        "libs/dockyard/handlers/executor.py",
+        "losses >= LOSSES_BEFORE_WARNING",
+        "False",
+        (f"{PROGRESS}::test_work_that_keeps_losing_logs_the_remedy_once",),
+    ),
+    Mutant(
+        "progress: a wait for a lock is the handler's timeout",
+        "libs/dockyard/db/connection.py",
+        "await self._is_blocked(self._driver)",
+        "False",
+        (f"{PROGRESS}::test_a_wait_for_a_lock_is_reported_as_that_whichever_limit_ends_it",),
+    ),
+    Mutant(
+        "progress: an idle transaction is an outage",
+        "libs/dockyard/handlers/watchdog.py",
+        "raise self._report_idle_timeout()",
+        "pass",
+        (f"{PROGRESS}::test_an_idle_transaction_timeout_counts_and_names_the_remedy",),
+    ),
+    Mutant(
+        "progress: good work is retried beside the code that froze it",
+        "libs/dockyard/handlers/executor.py",
+        "error.details == IDLED_OUT",
+        "False",
+        (f"{PROGRESS}::test_a_neighbour_that_blocks_the_event_loop_parks_no_good_work[always]",),
+    ),
+    Mutant(
+        "a repeated command gets the request that its first run has changed",
+        "libs/dockyard/commands/command_handler.py",
+        "self.name), copy_input(queued.request))",
+        "self.name), queued.request)",
+        (f"{SAME_INPUT}::test_a_command_gets_the_request_as_it_was_sent",),
+    ),
+    Mutant(
+        "a repeated action gets the request that its first run has changed",
+        "libs/dockyard/participant/action_handler.py",
+        "handler(tx, copy_input(request))",
+        "handler(tx, request)",
+        (f"{SAME_INPUT}::test_each_function_of_a_saga_gets_the_stored_values",),
+    ),
+    Mutant(
+        "a repeated local step gets the input that its first run has changed",
+        "libs/dockyard/saga/local_steps.py",
+        "(tx, fresh_run(work.run),",
+        "(tx, work.run,",
+        (f"{SAME_INPUT}::test_each_function_of_a_saga_gets_the_stored_values",),
+    ),
+    Mutant(
+        "a command accepts a mapped object, and changes only its copy",
+        "libs/dockyard/context/inputs.py",
+        "if isinstance(part, LIVE_TYPES):",
+        "if False:",
+        (f"{SAME_INPUT}::test_a_request_that_is_not_data_is_refused_with_the_remedy",),
+    ),
+    Mutant(
+        "a transaction can send a POST",
+        "libs/dockyard/resilience/http_transport.py",
+        "if request.method not in SAFE_METHODS:",
+        "if False:",
+        ("tests/integration/handlers/test_outside_changes.py::test_a_change_is_refused_before_it_is_sent",),
+    ),
+    Mutant(
+        "a transaction can call a gRPC stub",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        "_GuardedChannel(self._channel)",
+        "self._channel",
+        ("tests/integration/handlers/test_outside_changes.py::test_a_change_is_refused_before_it_is_sent",),
+    ),
     Mutant(
         "a task that outlives its rejected handler can still write",
         "libs/dockyard/db/transaction_guard.py",
@@ -22,8 +110,8 @@ MUTANTS = (
     ),
     Mutant(
         "the losers of a conflict repeat at the same time",
-        "libs/dockyard/handlers/executor.py",
-        "await _wait_for_other_repeats(unit, ticket.conflict.row, ticket.expires_at)",
+        "libs/dockyard/handlers/setbacks.py",
+        "await wait_for_other_repeats(connection, self.conflict.row, begin_by)",
         "pass",
         (f"{LOST_UPDATES}::test_losers_do_not_fail_each_other",),
     ),
@@ -100,17 +188,45 @@ MUTANTS = (
         (RUNS_AGAIN,),
     ),
     Mutant(
+        "a lock makes a handler forget what it has read",
+        "libs/dockyard/db/session.py",
+        "elif not is_inside_handler():",
+        "else:",
+        (f"{ROW_LOCKS}::test_a_lock_hides_no_change_since_an_earlier_read",),
+    ),
+    Mutant(
+        "a row that is read and then locked stays stale",
+        "libs/dockyard/db/session.py",
+        "suspects - fresh",
+        "()",
+        (f"{ROW_LOCKS}::test_a_row_that_is_locked_and_not_written_is_never_stale",),
+    ),
+    Mutant(
+        "a lock discards relationships and assignments",
+        "libs/dockyard/db/session.py",
+        "**{FRESH_OBJECTS: fresh}",
+        "populate_existing=True, **{FRESH_OBJECTS: fresh}",
+        (f"{ROW_LOCKS}::test_a_lock_keeps_what_a_plain_session_keeps",),
+    ),
+    Mutant(
+        "a column is compared in its decoded form",
+        "libs/dockyard/db/stored_values.py",
+        "if self.digest and other.digest:",
+        "if False:",
+        (f"{COLUMN_TYPES}::test_a_column_whose_stored_value_is_unchanged_is_no_conflict",),
+    ),
+    Mutant(
         "a handler can turn a conflict into a rejection",
         "libs/dockyard/db/session.py",
-        "self._guard.fail(error)",
-        "raise error",
+        "self._guard.fail(error)\n\n    def check_locked",
+        "raise error\n\n    def check_locked",
         (RUNS_AGAIN,),
     ),
     Mutant(
         "a conflict uses up a saga's attempts",
-        "libs/dockyard/saga/step_invoker.py",
-        "{QUEUE_TIMEOUT, VersionConflictError.default_code}",
-        "{QUEUE_TIMEOUT}",
+        "libs/dockyard/errors.py",
+        ", VersionConflictError.default_code}",
+        "}",
         (f"{BOUNDED}[action]",),
     ),
     Mutant(
@@ -186,8 +302,8 @@ MUTANTS = (
     Mutant(
         "a streamed result is kept alive",
         "libs/dockyard/db/connection.py",
-        " or self._is_streaming or ",
-        " or ",
+        "if self._is_streaming or ",
+        "if ",
         (f"{QUEUES}::test_keeping_a_transaction_alive_does_not_disturb_a_streamed_result",),
     ),
     Mutant(

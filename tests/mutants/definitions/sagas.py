@@ -64,7 +64,7 @@ MUTANTS = (
         "libs/dockyard/saga/backoff.py",
         "max(queue_seconds, outage_seconds)",
         "outage_seconds",
-        ("tests/integration/handlers/test_queues.py::test_only_attempts_that_never_began_are_not_counted",),
+        ("tests/integration/handlers/test_queues.py::test_attempts_that_only_waited_are_not_counted",),
     ),
     Mutant(
         "direct start: the key of an unfinished saga is purged",
@@ -181,7 +181,7 @@ MUTANTS = (
     Mutant(
         "an unavailable participant uses up attempts",
         "libs/dockyard/saga/state_machine.py",
-        "return waits and entry.kind is not FaultKind.IN_DOUBT",
+        "return waits and not entry.is_own_failure",
         "return False",
         ("tests/unit/saga/test_state_machine.py::test_outage_after_the_pivot_or_while_compensating_is_waited_out",),
     ),
@@ -410,6 +410,34 @@ MUTANTS = (
         " and requests.are_all_rejected",
         "",
         (f"{UNPROCESSED}::test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up",),
+    ),
+    Mutant(
+        "outside call: a bug before any request leaves doubt",
+        "libs/dockyard/participant/external/failures.py",
+        "if is_unprocessed and failures and",
+        "if False and",
+        (f"{UNPROCESSED}::test_a_bug_before_any_request_counts_and_is_dropped",),
+    ),
+    Mutant(
+        "outside call: a step's bug before any request is an outage",
+        "libs/dockyard/saga/log_entries.py",
+        "and self.is_bug",
+        "and False",
+        (f"{UNPROCESSED}::test_a_bug_before_any_request_counts_and_is_dropped",),
+    ),
+    Mutant(
+        "outside call: a task can send after its function's bug",
+        "libs/dockyard/participant/external/failures.py",
+        "requests.is_closed = True  # Tasks",
+        "# Tasks",
+        (f"{UNPROCESSED}::test_a_task_that_outlives_a_dropped_call_cannot_send",),
+    ),
+    Mutant(
+        "outside call: the call of a parked saga is dropped",
+        "libs/dockyard/participant/external/recovery.py",
+        " and await _has_saga_ended(context, call)",
+        "",
+        (f"{UNPROCESSED}::test_a_saga_that_a_bug_has_parked_keeps_its_call",),
     ),
     Mutant(
         "outside call: an unprocessed call is made to be compensated",

@@ -12,6 +12,7 @@ import pytest
 
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import (
+    QUEUE_TIMEOUT,
     ConflictError,
     DockyardError,
     InDoubtError,
@@ -21,7 +22,6 @@ from dockyard.errors import (
     UnavailableError,
 )
 from dockyard.execution_mode import ExecutionMode
-from dockyard.handlers.executor import QUEUE_TIMEOUT
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.builder import Saga, compile_saga
 from dockyard.saga.definition import Activity, SagaPlan, Step

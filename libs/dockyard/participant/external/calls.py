@@ -321,26 +321,29 @@ class ExternalExecutor:
                 " look the call up in the outside system, and use `dockyard dead-letters resolve`"
             )
         deadline_at = min(deadline_at, now + key_seconds, now + timeout_seconds + settings.breakpoint_seconds)
-        argument = decode_argument(command, call.kind, call.argument)
-        work = partial(function, identify_call(call), argument)
         is_watched = self.functions.http_client_only and call.kind in FORWARD_KINDS
         self._calls_in_flight += 1
         try:
             with (
                 use_request_metadata(replace(current_request(), deadline=deadline_at)),
-                watching_requests(name, http_client_only=is_watched, is_in_doubt=call.is_in_doubt) as requests,
+                watching_requests(
+                    name, command.transaction_id, http_client_only=is_watched, is_in_doubt=call.is_in_doubt
+                ) as requests,
             ):
                 requests.can_be_aborted = is_watched and bool(command.coordinator) and not call.is_in_doubt
+                argument = decode_argument(command, call.kind, call.argument)
+                work = partial(function, identify_call(call), argument)
+
                 value = await run_handler(
                     settings, None, Invocation(name, work, timeout_seconds + CANCEL_DELAY_SECONDS)
                 )
+                if command.operation is Operation.DO:
+                    return encode_result(name, value, command.action.result_codec)
+                return call.success
         except (TimeoutError, HandlerTimeoutError) as error:
             raise InDoubtError(f"{name} timed out; retry the same command", code=CALL_FAILED) from error
         finally:
             self._calls_in_flight -= 1
-        if command.operation is Operation.DO:
-            return encode_result(name, value, command.action.result_codec)
-        return call.success
 
 
 def _parked_error(action: str) -> InDoubtError:

@@ -13,6 +13,7 @@ from dockyard.errors import (
     ManualActionRequiredError,
     RejectedError,
     UnavailableError,
+    format_error,
     list_errors,
 )
 from dockyard.http.client_errors import HttpInDoubtError, HttpNotDeliveredError
@@ -20,6 +21,7 @@ from dockyard.request.sent_requests import SentRequests, track_requests
 from dockyard.resilience.failure_classification import (
     CALL_FAILED,
     EARLIER_ATTEMPT_IN_DOUBT,
+    as_transient,
     describe_without_text,
     requested_wait_seconds,
     throttled_error,
@@ -34,12 +36,21 @@ class NotProcessedError(UnavailableError):
     """An error for an attempt of which every request was either not sent, or answered with 429."""
 
 
+class FailedBeforeRequestError(NotProcessedError):
+    """An error for such an attempt that has ended with an unexpected error. Unlike an outage, it always counts."""
+
+    default_code = "internal"
+
+
 @contextmanager
-def watching_requests(name: str, *, http_client_only: bool, is_in_doubt: bool) -> Iterator[SentRequests]:
+def watching_requests(
+    name: str, transaction_id: str, *, http_client_only: bool, is_in_doubt: bool
+) -> Iterator[SentRequests]:
     """Watch the requests of one attempt of the function `name`, and convert its error if they prove it harmless.
 
     Args:
         name: For messages.
+        transaction_id: For the log.
         http_client_only: True if the function has no effect but its requests. Otherwise they prove nothing.
         is_in_doubt: True if an earlier attempt may have had an effect.
 
@@ -52,12 +63,20 @@ def watching_requests(name: str, *, http_client_only: bool, is_in_doubt: bool) -
             yield requests
         except Exception as error:
             errors = [item for item in list_errors(error) if not _is_not_processed(item)]
-            if http_client_only and not requests.tasks and not errors:
+            is_unprocessed = http_client_only and not requests.tasks
+            if is_unprocessed and not errors:
                 requests.is_closed = True
                 cause = _to_dockyard_error(max(list_errors(error), key=requested_wait_seconds))
                 seconds = cause.retry_after_seconds
                 raise NotProcessedError(cause.message, code=cause.code, retry_after_seconds=seconds) from error
-            is_rejected = errors and all(isinstance(item, RejectedError) for item in errors)
+
+            failures = [item for item in errors if not isinstance(item, RejectedError)]
+            if is_unprocessed and failures and all(map(_is_unexpected, failures)):
+                requests.is_closed = True  # Tasks that the function has left behind must not send later.
+                log.exception("external action failed", extra={"action": name, "transaction_id": transaction_id})
+                raise FailedBeforeRequestError(_describe_unexpected(failures[0], name)) from error
+
+            is_rejected = errors and not failures
             if not (is_rejected and isinstance(error, ExceptionGroup)):
                 raise
             if http_client_only and not is_in_doubt and requests.are_all_rejected:
@@ -75,6 +94,19 @@ def _is_not_processed(error: BaseException) -> bool:
         return isinstance(error, HttpNotDeliveredError)
     is_from_our_client = EARLIER_ATTEMPT_IN_DOUBT in error.response.extensions
     return is_from_our_client and error.response.status_code == httpx.codes.TOO_MANY_REQUESTS
+
+
+def _is_unexpected(error: BaseException) -> bool:
+    """Return False for an error that reports an outage or doubt, or shows that another client has been used."""
+    if isinstance(error, InDoubtError | httpx.HTTPStatusError):  # The former includes `PendingError`.
+        return False
+    return isinstance(error, HandlerTimeoutError) or as_transient(error, uses_sockets=True) is None
+
+
+def _describe_unexpected(error: BaseException, name: str) -> str:
+    if isinstance(error, DockyardError):
+        return format_error(error.code, error.message)
+    return f"{describe_without_text(error)} in {name}; see the service's log"
 
 
 def _to_dockyard_error(error: BaseException) -> DockyardError:
@@ -98,7 +130,7 @@ def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
             raise InDoubtError(error.message, code=CALL_FAILED) from error  # No response, as in an outage.
         if isinstance(error, InDoubtError):
             raise
-        if not isinstance(error, UnavailableError) or isinstance(error, HandlerTimeoutError):
+        if not isinstance(error, UnavailableError) or isinstance(error, HandlerTimeoutError | FailedBeforeRequestError):
             raise ManualActionRequiredError(error.message, code=error.code) from error
         # A retry delay shows the caller that a dependency is failing, not this command.
         seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
@@ -107,6 +139,4 @@ def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
         if outage := to_outage(error):
             raise outage from error
         log.exception("external action failed", extra={"action": action, "transaction_id": transaction_id})
-        raise ManualActionRequiredError(
-            f"{describe_without_text(error)} in {action}; see the service's log", code="internal"
-        ) from error
+        raise ManualActionRequiredError(_describe_unexpected(error, action), code="internal") from error

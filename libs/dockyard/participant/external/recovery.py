@@ -15,6 +15,7 @@ from dockyard.participant.external.call_table import KIND_PREFIX, UnfinishedCall
 from dockyard.participant.external.calls import ExternalExecutor
 from dockyard.participant.external.failures import reporting_in_doubt
 from dockyard.participant.external.plan import FORWARD_KINDS
+from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.telemetry.tracing import restore_context
 
 CONCURRENT_CALLS_MAX = 64
@@ -41,8 +42,8 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
             return settings.recovery_interval_seconds  # The attempt may turn out to have had no effect.
         if call.has_saga and call.is_unprocessed:
             # Leave the retry to the saga, which may have decided to compensate. A saga that gives up a step without a
-            # compensation sends no command, so drop the call once it is old enough.
-            if call.failure_age_seconds > OUTAGE_SECONDS_MAX:
+            # compensation sends no command, so drop the call once it is old enough. A parked saga still needs it.
+            if call.failure_age_seconds > OUTAGE_SECONDS_MAX and await _has_saga_ended(context, call):
                 await executor.drop(call.command)
             return BLOCKED_CHECK_SECONDS
         call.command.trace_context = restore_context(job.traceparent)
@@ -65,6 +66,11 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
         park_after_seconds=settings.call_park_after_seconds,
     )
     context.get(JobQueue).declare(kind)
+
+
+async def _has_saga_ended(context: FrameworkContext, call: UnfinishedCall) -> bool:
+    coordinator = context.get(CoordinatorDirectory).get(call.command.coordinator)
+    return bool(await coordinator.list_ended([call.command.transaction_id]))
 
 
 def _blocks_others(call: UnfinishedCall) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import structs
 
+from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.errors import DockyardError, InvalidRequestError, PendingError, RejectedError, UnknownContractError
 from dockyard.handlers.invocations import invoke_handlers
@@ -336,7 +337,7 @@ class CallRecorder:
             assert kind is not None, "a waiting command has no call"
             if isinstance(item.result, PendingError):
                 if self._functions.on_pending and command.key not in was_pending:
-                    hooks[command] = self._functions.on_pending, item.result
+                    hooks[command] = self._functions.on_pending, copy_input(item.result)
             elif hook := self._functions.hooks(kind).after_hook:
                 if command.operation is Operation.DO:
                     hooks[command] = hook, from_outcome(item.result, self._codec)
