@@ -150,6 +150,11 @@ SLOW_STAGES = (
         timeout_minutes=120,
     ),
     Stage(
+        "behaviours",
+        "Plain handlers of every kind that change their arguments, fail, wait or lose races, under load",
+        f"{PYTEST} --numprocesses 2 --dist worksteal -m sweep tests/once_only/test_behaviours.py",
+    ),
+    Stage(
         "histories",
         "Plain handlers in generated sagas, under random faults for 30 minutes",
         f"DOCKYARD_HISTORY_SECONDS=${{DOCKYARD_HISTORY_SECONDS:-1800}} {PYTEST} -s tests/once_only/test_histories.py",

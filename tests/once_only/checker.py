@@ -44,7 +44,10 @@ class StoredSaga(NamedTuple):
 
 @dataclass
 class Receipt:
-    """The responses that the client of an order has received, and whether a fault has hit `depot` meanwhile."""
+    """The responses that the client of an order has received, and whether a fault has hit `depot` meanwhile.
+
+    If it `is_broken`, the test has made one of its handlers fail, and checks the failure's cause itself.
+    """
 
     order: Order
     saga_id: str = ""
@@ -52,6 +55,7 @@ class Receipt:
     cancellation_state: str = ""
     aborts: list[bool] = field(default_factory=list)
     is_depot_disturbed: bool = False
+    is_broken: bool = False
 
 
 @dataclass
@@ -112,7 +116,7 @@ def _check_outcome(receipt: Receipt, saga: StoredSaga, effects: Sequence[Effect]
         }
     else:
         rules |= {
-            f"failed with the code {saga.failure_code}": saga.failure_code in FAILURE_CODES,
+            f"failed with the code {saga.failure_code}": receipt.is_broken or saga.failure_code in FAILURE_CODES,
             "`on_failure` is not the last effect": bool(effects) and effects[-1].what == "on_failure",
             "`on_abort` has no effect": saga.failure_code != "aborted" or "on_abort" in seen,
         }

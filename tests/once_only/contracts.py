@@ -14,12 +14,16 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Action, ExecutionMode, ExternalCall, InDoubtError, RejectedError, Topic, Transaction
 from dockyard.choreography import Choreography, ChoreographyStep
+from tests.once_only.behaviours import IS_DIRECTED, behave
 
 SEED_ENV, FAILPOINT_PORT_ENV = "PLAIN_SEED", "PLAIN_FAILPOINT_PORT"
 GROUP_COMMIT_ENV = "PLAIN_GROUP_COMMIT"
 GROUP_COMMIT = bool(os.environ.get(GROUP_COMMIT_ENV))
-CALL_TIMEOUT_SECONDS = 1.5
+# With behaviours, a step waits for longer than its handler may run, as it does by default.
+CALL_TIMEOUT_SECONDS = 5.0 if IS_DIRECTED else 1.5
 LOSE_RESPONSE = b"L"
+# Only the behaviours need them. The process that grants a service its topics gets none of the test's variables.
+HAS_ALL_TOPICS = IS_DIRECTED or SEED_ENV not in os.environ
 
 INSERT_EFFECT = text("INSERT INTO effects (id, step, what) VALUES (:id, :step, :what)")
 
@@ -35,22 +39,31 @@ class Counter(Base):
     value: Mapped[int]
 
 
-class Work(BaseModel):
+class Payload(BaseModel):
+    """A request, result or event, with a value that a handler can change."""
+
+    details: dict[str, str] = {}
+
+
+class Work(Payload):
     name: str = ""
     is_rejected: bool = False
     api_fault: str = ""
 
 
-class Announced(BaseModel):
+class Announced(Payload):
     pass
 
 
-class Stored(BaseModel):
+class Stored(Payload):
     name: str
 
 
 STORE, CHARGE, REVIEW = (Action("depot", name, request=Work, result=Work) for name in ("store", "charge", "review"))
-NOTICES = Topic("notices", events=[Work], publishers=["desk"], subscribers=["depot"])
+NOTICES, BATCHES, DELIVERIES = (
+    Topic(name, events=[Work], publishers=["desk"], subscribers=["depot"])
+    for name in ("notices", "batches", "deliveries")
+)
 # The depot lets the second step expire, so the deadline aborts each of these flows.
 STALLING = Choreography(
     "stalling", starter="desk", started=Announced, steps=[ChoreographyStep(STORE, completed=Stored), CHARGE]
@@ -58,9 +71,12 @@ STALLING = Choreography(
 COMPLETING = Choreography("completing", starter="desk", steps=[ChoreographyStep(STORE, completed=Stored)])
 
 
-async def append(tx: Transaction, what: str, *, subject: str = "", step: str = "") -> None:
-    if tx.mode is ExecutionMode.PREPARE:  # Two prepared steps of one transaction cannot write the same row.
-        tx.session.add(Counter(name=tx.new_id("prepared"), value=1))
+async def append(tx: Transaction, what: str, *arguments: object, subject: str = "", step: str = "") -> None:
+    await behave(tx.session, subject or tx.id, step or tx.step, what, arguments)
+
+    # Two prepared steps of one transaction cannot write the same row, and the cases of behaviours share no row.
+    if tx.mode is ExecutionMode.PREPARE or IS_DIRECTED:
+        tx.session.add(Counter(name=tx.new_id("own"), value=1))
     else:
         (await tx.session.get_one(Counter, "shared")).value += 1
     await tx.session.execute(INSERT_EFFECT, {"id": subject or tx.id, "step": step or tx.step, "what": what})
@@ -72,10 +88,16 @@ def accept(work: Work) -> Work:
     return work
 
 
-async def call_outside(client: httpx.AsyncClient, call: ExternalCall, what: str, fault: str = "") -> None:
+async def call_outside(
+    client: httpx.AsyncClient, call: ExternalCall, what: str, argument: object, fault: str = ""
+) -> None:
+    await behave(None, call.transaction_id, call.step, what, [argument])
+
     headers = {"Idempotency-Key": call.idempotency_key}
     body = [call.transaction_id, call.step, what, fault]
     (await client.post("/effects", json=body, headers=headers)).raise_for_status()
+
+    await behave(None, call.transaction_id, call.step, f"sent {what}", [argument])
 
 
 def report_failpoint(name: str) -> None:

@@ -64,6 +64,7 @@ class Order(BaseModel, frozen=True):
         is_cancelled: The client cancels the saga if it completes.
         api_fault: `throttle` if the outside API answers the steps' calls with 429 until the saga compensates, for which
             the client aborts it. `fail-once` if it applies each call's first request, and answers it with 503.
+        details: A value that a handler can change.
     """
 
     shape: str
@@ -74,6 +75,7 @@ class Order(BaseModel, frozen=True):
     is_direct: bool = False
     is_cancelled: bool = False
     api_fault: str = ""
+    details: dict[str, str] = {}
 
 
 FIXED_SHAPES = {
@@ -84,6 +86,13 @@ FIXED_SHAPES = {
     "twophase": Shape("twophase", "store charge local"),
 }
 CALL_SHAPES = {"outside": Shape("saga", "outside"), "charge": Shape("saga", "charge")}
+# Each begins with a step that a failure must compensate.
+BEHAVIOUR_SHAPES = {
+    "local": Shape("saga", "local-1 local-2", after="local-3"),
+    **{step: Shape("saga", f"local-1 {step}") for step in ("store", "items", "outside", "charge", "review")},
+    **{mode: Shape(mode, "local-1 store") for mode in ("tcc", "twophase")},
+}
+BEHAVIOUR_SEED = "behaviours"
 
 
 def kind_of(step: str) -> Kind:
@@ -91,7 +100,9 @@ def kind_of(step: str) -> Kind:
 
 
 def list_shapes(seed: str) -> dict[str, Shape]:
-    """Return the fixed shapes, and generated ones unless the seed is empty."""
+    """Return the fixed shapes, and generated ones unless the seed is empty. `BEHAVIOUR_SEED` has its own."""
+    if seed == BEHAVIOUR_SEED:
+        return BEHAVIOUR_SHAPES
     if not seed:
         return FIXED_SHAPES | CALL_SHAPES
     choices = random.Random(seed)  # noqa: S311

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -142,6 +142,7 @@ class PlainSystem:
     """
 
     platform: LocalPlatform
+    settings: Mapping[str, object] = SHORTER_TIMES
 
     def __init__(self, stack: AsyncExitStack, seed: str, *, group_commit: bool) -> None:
         self.shapes = list_shapes(seed)
@@ -171,7 +172,7 @@ class PlainSystem:
         options = PlatformOptions(
             system=replace(DESCRIPTION, services=services),
             replicas=dict.fromkeys(services, 2),
-            environ={name: service.to_environ(SHORTER_TIMES) | self._variables for name, service in services.items()},
+            environ={name: service.to_environ(self.settings) | self._variables for name, service in services.items()},
             fast_restarts=True,
         )
         self.platform = await asyncio.to_thread(stack.enter_context, start_platform(options))

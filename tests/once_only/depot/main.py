@@ -1,11 +1,14 @@
 """The participant of the plain system: actions, their hooks, choreographed steps and subscribers."""
 
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
 
 from dockyard import ExternalCall, PendingError, Service, Transaction
+from dockyard.messaging import Delivery
 from dockyard.process import failpoints
 from tests.once_only import contracts
+from tests.once_only.behaviours import behave, is_kept_pending
 from tests.once_only.contracts import (
     CALL_TIMEOUT_SECONDS,
     GROUP_COMMIT,
@@ -23,27 +26,27 @@ outside = service.http_client("outside")
 
 def appending(what: str) -> Any:
     async def handler(tx: Transaction, argument: object) -> None:
-        await append(tx, what)
+        await append(tx, what, argument)
 
     return handler
 
 
 def calling(what: str) -> Any:
     async def function(call: ExternalCall, work: Work) -> None:
-        await call_outside(outside(), call, what)
+        await call_outside(outside(), call, what, work)
 
     return function
 
 
 @service.action(STORE, group_commit=GROUP_COMMIT)
 async def store(tx: Transaction, work: Work) -> Work:
-    await append(tx, "do")
+    await append(tx, "do", work)
     return accept(work)
 
 
 @store.try_
 async def hold(tx: Transaction, work: Work) -> Work:
-    await append(tx, "try")
+    await append(tx, "try", work)
     return accept(work)
 
 
@@ -57,14 +60,14 @@ store.cancel(appending("cancel"))
 )
 async def charge(call: ExternalCall, work: Work) -> Work:
     accept(work)
-    await call_outside(outside(), call, "do", work.api_fault)
+    await call_outside(outside(), call, "do", work, work.api_fault)
     return work
 
 
 @charge.try_
 async def authorise(call: ExternalCall, work: Work) -> Work:
     accept(work)
-    await call_outside(outside(), call, "try", work.api_fault)
+    await call_outside(outside(), call, "try", work, work.api_fault)
     return work
 
 
@@ -79,12 +82,15 @@ for phase, declare in {"undo": charge.compensate, "confirm": charge.confirm, "ca
 @service.external_action(contracts.REVIEW, timeout_seconds=CALL_TIMEOUT_SECONDS, group_commit=GROUP_COMMIT)
 async def review(call: ExternalCall, work: Work) -> Work:
     accept(work)
-    await call_outside(outside(), call, "do")
+    await call_outside(outside(), call, "do", work)
     raise PendingError("under review", timeout=timedelta(hours=1), reference="review", retry_after_seconds=0.2)
 
 
 @review.poll
 async def read_review(call: ExternalCall, work: Work) -> Work:
+    await behave(None, call.transaction_id, call.step, "poll", [work])
+    if await is_kept_pending(call.transaction_id):
+        raise PendingError("under review", timeout=timedelta(hours=1), retry_after_seconds=0.2)
     return work
 
 
@@ -101,3 +107,19 @@ service.join(contracts.COMPLETING, STORE, completed=to_stored)
 service.join(contracts.STALLING, STORE, request=lambda _: Work(), completed=to_stored)
 service.join(contracts.STALLING, contracts.CHARGE, request=lambda _: Work(), expires_after=lambda _: 0)
 service.subscribe(contracts.NOTICES, Work)(appending("subscriber"))
+
+
+async def handle_batch(batch: Sequence[tuple[Transaction, Work]]) -> None:
+    for tx, work in batch:
+        await append(tx, "subscriber", work)
+
+
+async def deliver(delivery: Delivery, work: Work) -> None:
+    await behave(None, work.name, "", "delivery", [work])
+    async with service.transaction() as tx:
+        await append(tx, "delivered", subject=work.name, step=tx.new_id("attempt"))  # A delivery may be repeated.
+
+
+if contracts.HAS_ALL_TOPICS:
+    service.subscribe_batch(contracts.BATCHES, Work)(handle_batch)
+    service.subscribe_external(contracts.DELIVERIES, Work, name="outside")(deliver)

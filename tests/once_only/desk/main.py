@@ -15,6 +15,7 @@ from dockyard import (
     IdempotencyKey,
     RecordedEvent,
     RejectedError,
+    RetryPolicy,
     Saga,
     SagaRun,
     Service,
@@ -23,6 +24,7 @@ from dockyard import (
 )
 from dockyard.process import failpoints
 from tests.once_only import contracts
+from tests.once_only.behaviours import BEHAVIOURS, IS_DIRECTED, MAX_ATTEMPTS, behave
 from tests.once_only.contracts import (
     CALL_TIMEOUT_SECONDS,
     GROUP_COMMIT,
@@ -37,6 +39,9 @@ from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of, 
 
 HAS_RUN = text("SELECT true FROM effects WHERE id = :id AND step = :step")
 MOMENT = timedelta(seconds=0.2)
+QUICK_RETRY = RetryPolicy(MAX_ATTEMPTS, first_delay_seconds=0.1, delay_seconds_max=1.0)
+RETRIES: dict[str, Any] = {"retry": QUICK_RETRY, "completion_retry": QUICK_RETRY} if IS_DIRECTED else {}
+TOPICS = {topic.name: topic for topic in (NOTICES, contracts.BATCHES, contracts.DELIVERIES)}
 
 failpoints.observe(contracts.report_failpoint)
 service = Service("desk")
@@ -50,14 +55,14 @@ def work_for(run: SagaRun[Order], step: str) -> Work:
 
 
 async def do_locally(tx: Transaction, run: SagaRun[Order]) -> None:
-    await append(tx, "do")
+    await append(tx, "do", run)
     accept(work_for(run, tx.step))
     if run.input.aborted_at == tx.step:
         await abort(tx, run.id)
 
 
 async def undo_locally(tx: Transaction, run: SagaRun[Order], result: None) -> None:
-    await append(tx, "undo")
+    await append(tx, "undo", run)
 
 
 async def local_0(tx: Transaction, run: SagaRun[Order]) -> None:
@@ -68,19 +73,19 @@ async def local_0(tx: Transaction, run: SagaRun[Order]) -> None:
 
 async def do_outside(call: ExternalCall, run: SagaRun[Order]) -> None:
     accept(work_for(run, call.step))
-    await call_outside(outside(), call, "do", run.input.api_fault)
+    await call_outside(outside(), call, "do", run, run.input.api_fault)
 
 
 async def undo_outside(call: ExternalCall, run: SagaRun[Order], result: None) -> None:
-    await call_outside(outside(), call, "undo")
+    await call_outside(outside(), call, "undo", run)
 
 
-async def on_failure(tx: Transaction, _: object) -> None:
-    await append(tx, "on_failure")
+async def on_failure(tx: Transaction, argument: object) -> None:
+    await append(tx, "on_failure", argument)
 
 
-async def on_abort(tx: Transaction, _: object) -> None:
-    await append(tx, "on_abort")
+async def on_abort(tx: Transaction, argument: object) -> None:
+    await append(tx, "on_abort", argument)
 
 
 def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
@@ -93,7 +98,7 @@ def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
         return [Work(name=f"{item}{os.getpid()}", is_rejected=is_rejected and item == ITEMS[-1]) for item in ITEMS]
 
     async def on_pending(tx: Transaction, run: SagaRun[Order], pending: object) -> None:
-        await append(tx, "on_pending of the saga", step=name)
+        await append(tx, "on_pending of the saga", run, pending, step=name)
 
     if kind is Kind.LOCAL and is_pivot:
         saga.pivot(local_0)
@@ -117,7 +122,7 @@ def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
 
 
 def declare(name: str, shape: Shape) -> Saga[Order]:
-    saga = Saga(name, input=Order, group_commit=GROUP_COMMIT)
+    saga = Saga(name, input=Order, group_commit=GROUP_COMMIT, **RETRIES)
     for group in f"{shape.before} {shape.pivot} {shape.after}".split():
         with saga.parallel() if "+" in group else nullcontext():
             for step in group.split("+"):
@@ -151,7 +156,7 @@ async def abort(tx: Transaction, saga_id: str) -> bool:
 
 @service.command(group_commit=GROUP_COMMIT)
 async def place(tx: Transaction, order: Order) -> Work:
-    saga_id = tx.new_id("saga")
+    saga_id = order.key if IS_DIRECTED else tx.new_id("saga")
     await append(tx, "command", subject=saga_id)
     sagas.start(tx, declared[order.shape], saga_id, order)
     return Work(name=saga_id)
@@ -175,7 +180,7 @@ async def announce(tx: Transaction, work: Work) -> None:
 
 @service.command(group_commit=GROUP_COMMIT)
 async def remind(tx: Transaction, work: Work) -> None:
-    await append(tx, "timer")
+    await append(tx, "timer", work)
 
 
 @service.schedule("0 0 * * *")
@@ -185,7 +190,7 @@ async def close_day(tx: Transaction, due_at: datetime) -> None:
 
 @completing.on_success
 async def on_success(tx: Transaction, event: contracts.Stored) -> None:
-    await append(tx, "on_success", subject=event.name)
+    await append(tx, "on_success", event, subject=event.name)
 
 
 stalling.on_abort(on_abort)
@@ -196,6 +201,7 @@ projected = Table("projected", MetaData(), Column("id", Text))
 
 @service.projection(of=Announcement, tables=[projected, Counter.metadata.tables["counters"]])
 async def announcements(session: AsyncSession, event: RecordedEvent) -> None:
+    await behave(session, event.aggregate_id, "", "projection", [event])
     (await session.get_one(Counter, "shared")).value += 1
     await session.execute(projected.insert().values(id=event.aggregate_id))
 
@@ -237,6 +243,45 @@ async def post_abort(saga_id: str) -> bool:
 async def post_cancellation(saga_id: str, shape: str) -> None:
     async with service.transaction() as tx:
         sagas.start(tx, cancellations[shape], f"{saga_id}/cancel", Work())
+
+
+async def begin(tx: Transaction, work: Work) -> None:
+    """Begin one kind of background work, for a case of a behaviour."""
+    await append(tx, "command", work, subject=work.name)
+
+    match work.details["kind"]:
+        case "timer":
+            tx.schedule(remind, work, after=timedelta(0), key=work.name)
+        case "completing":
+            completing.start(tx, work.name, work)
+        case "stalling":
+            stalling.start(tx, work.name, contracts.Announced())
+        case "projection":
+            tx.add(announcement := Announcement(work.name))
+            announcement.record(contracts.Announced())
+        case topic if topic in TOPICS:
+            tx.publish(TOPICS[topic], work, key=work.name)
+
+
+def declare_schedule(behaviour: str) -> None:
+    """Give a behaviour a schedule of its own, because a run that fails holds back the later runs."""
+
+    @service.schedule("0 0 29 2 *", name=behaviour)
+    async def run(tx: Transaction, due_at: datetime) -> None:
+        await append(tx, "schedule", subject=behaviour)
+
+
+if contracts.HAS_ALL_TOPICS:
+    service.publishes(contracts.BATCHES, contracts.DELIVERIES)
+
+if IS_DIRECTED:
+    begin_command = service.command(group_commit=GROUP_COMMIT)(begin)
+    for behaviour_name in BEHAVIOURS:
+        declare_schedule(behaviour_name)
+
+    @routes.post("/begin/{kind}")
+    async def post_work(kind: str, work: Work, key: IdempotencyKey) -> None:
+        await begin_command(Work(name=work.name, details={"kind": kind}), key=key)
 
 
 service.app.include_router(routes)

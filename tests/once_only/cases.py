@@ -1,0 +1,190 @@
+"""The kinds of handler and hook of the plain system, and the rules for a case: one behaviour in one of them."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from tests.once_only.behaviours import BEHAVIOURS, BUGS, Behaviour, Expectation
+from tests.once_only.shapes import Order
+
+
+class End(StrEnum):
+    """How work has ended. A saga that compensates because its order asks for that has succeeded."""
+
+    SUCCEEDED = "succeeded"
+    COMPENSATED = "compensated"
+    PARKED = "parked"
+    DEAD_LETTER = "dead letter"
+    QUARANTINED = "quarantined"
+    REFUSED = "refused"
+    DROPPED = "dropped"
+
+
+@dataclass(frozen=True)
+class Site:
+    """A kind of handler or hook.
+
+    Attributes:
+        work: What makes it run: an order, or a kind of background work that `desk` begins.
+        step: The beginning of the step in its effect.
+        what: The name of its effect.
+        failures: How its work may end if it is broken.
+        may_give_up: Its saga holds resources, and therefore does not wait for the end of an outage.
+    """
+
+    service: str
+    work: Order | str
+    step: str
+    what: str
+    failures: tuple[End, ...] = (End.PARKED,)
+    has_transaction: bool = True
+    may_give_up: bool = False
+
+
+def _rejected(shape: str) -> Order:
+    return Order(shape=shape, rejected_at="local-0")
+
+
+def _outside(site: Site) -> Site:
+    return replace(site, has_transaction=False)
+
+
+_UNDONE = (End.COMPENSATED,)
+# A rejection compensates. After any other error, the step may have taken effect or must succeed.
+_UNDONE_OR_PARKED = (End.COMPENSATED, End.PARKED)
+_DEAD = (End.DEAD_LETTER,)
+
+SITES = {
+    "command": Site("desk", "command", "", "command", (End.REFUSED,)),
+    "timer": Site("desk", "timer", "", "timer", _DEAD),
+    "schedule": Site("desk", "schedule", "", "schedule", _DEAD),
+    "subscriber": Site("depot", "notices", "", "subscriber", _DEAD),
+    "batch-subscriber": Site("depot", "batches", "", "subscriber", _DEAD),
+    "external-subscriber": _outside(Site("depot", "deliveries", "", "delivery", _DEAD)),
+    "local-step": Site("desk", Order(shape="local"), "local-2", "do", _UNDONE),
+    "local-undo": Site("desk", _rejected("local"), "local-2", "undo"),
+    "pivot": Site("desk", Order(shape="local"), "local-0", "do", _UNDONE_OR_PARKED),
+    "after-pivot": Site("desk", Order(shape="local"), "local-3", "do"),
+    "on-failure": Site("desk", _rejected("local"), "", "on_failure"),
+    "on-abort": Site("desk", Order(shape="local", aborted_at="local-2"), "", "on_abort", _UNDONE),
+    "saga-on-pending": Site("desk", Order(shape="review"), "review", "on_pending of the saga", _UNDONE),
+    "action": Site("depot", Order(shape="store"), "store", "do", _UNDONE),
+    "action-undo": Site("depot", _rejected("store"), "store", "undo"),
+    "item": Site("depot", Order(shape="items"), "items:b", "do", _UNDONE),
+    "try": Site("depot", Order(shape="tcc"), "store", "try", _UNDONE, may_give_up=True),
+    "confirm": Site("depot", Order(shape="tcc"), "store", "confirm"),
+    "cancel": Site("depot", _rejected("tcc"), "store", "cancel"),
+    "prepare": Site("depot", Order(shape="twophase"), "store", "do", _UNDONE, may_give_up=True),
+    "outside-step-unsent": _outside(Site("desk", Order(shape="outside"), "outside", "do", _UNDONE)),
+    "outside-step-sent": _outside(Site("desk", Order(shape="outside"), "outside", "sent do")),
+    "outside-step-undo": _outside(Site("desk", _rejected("outside"), "outside", "undo")),
+    "call-unsent": _outside(Site("depot", Order(shape="charge"), "charge", "do", _UNDONE)),
+    "call-sent": _outside(Site("depot", Order(shape="charge"), "charge", "sent do")),
+    "call-undo": _outside(Site("depot", _rejected("charge"), "charge", "undo")),
+    "before-call": Site("depot", Order(shape="charge"), "charge", "before call", _UNDONE),
+    "after-call": Site("depot", Order(shape="charge"), "charge", "after call"),
+    "before-undo": Site("depot", _rejected("charge"), "charge", "before undo"),
+    "after-undo": Site("depot", _rejected("charge"), "charge", "after undo"),
+    "action-on-pending": Site("depot", Order(shape="review"), "review", "on_pending of the action"),
+    "poll": _outside(Site("depot", Order(shape="review"), "review", "poll", ())),
+    "flow-step": Site("depot", "completing", "", "do", _UNDONE),
+    "flow-on-success": Site("desk", "completing", "", "on_success", (*_UNDONE_OR_PARKED, *_DEAD)),
+    "flow-on-abort": Site("desk", "stalling", "", "on_abort", (End.PARKED, *_DEAD)),
+    "flow-on-failure": Site("desk", "stalling", "", "on_failure", (End.PARKED, *_DEAD)),
+    "projection": Site("desk", "projection", "", "projection", (End.QUARANTINED,)),
+}
+
+# Regular expressions for the names of the cases that are left out, with the reasons.
+LEFT_OUT = {
+    "computes-.* in (?!(command|timer|subscriber|local-step|action)$).*": "each run stops a replica for a second",
+    "rejected-.* in (.*-sent|poll)": "a function must not reject after its request has taken effect",
+    ".*-for-ever in poll": "a poll is repeated until the pending action's timeout",
+}
+
+
+@dataclass
+class Case:
+    """One behaviour in one kind of handler, and what the test has seen of it.
+
+    Attributes:
+        subject: The id of the work, and of its rows.
+        reason: What an operator or the client is told about the failure.
+        has_used_attempts: Its job has counted several failures. A slow machine could explain one.
+        quick_writes: How often another transaction has increased one of its rows.
+    """
+
+    behaviour_name: str
+    site_name: str
+    subject: str = ""
+    runs: int = 0
+    has_seen_a_change: bool = False
+    has_used_attempts: bool = False
+    quick_writes: int = 0
+    end: End | None = None
+    reason: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"{self.behaviour_name} in {self.site_name}"
+
+    @property
+    def behaviour(self) -> Behaviour:
+        return BEHAVIOURS[self.behaviour_name]
+
+    @property
+    def site(self) -> Site:
+        return SITES[self.site_name]
+
+    @property
+    def has_cause(self) -> bool:
+        """Whether the latest run misbehaves."""
+        return self.runs <= (self.behaviour.runs or self.behaviour.max_runs)
+
+    def matches(self, patterns: Iterable[str]) -> bool:
+        return any(re.fullmatch(pattern, self.name) for pattern in patterns)
+
+
+def list_cases(behaviours: Iterable[str]) -> list[Case]:
+    """Return each of the behaviours in each kind of handler that can have it."""
+    cases = [Case(behaviour, site) for behaviour in behaviours for site in SITES]
+    possible = [case for case in cases if case.site.has_transaction or not case.behaviour.needs_transaction]
+    return [case for case in possible if not case.matches(LEFT_OUT)]
+
+
+def check_case(case: Case) -> Iterator[str]:
+    """Yield a message for each broken rule on input, progress and cause. `checker` has the rules on effects."""
+    if case.has_seen_a_change:
+        yield "changed input: a run got the arguments that an earlier run had changed"
+    if case.behaviour.rows and case.has_used_attempts:
+        yield "wrong cause: attempts that another transaction has held up were counted"
+
+    if case.end is None:
+        yield f"no progress: the work has not ended after {case.runs} runs ({case.reason})"
+    elif not case.runs:
+        yield f"never ran: the work ended as {case.end} ({case.reason})"
+    elif case.runs > case.behaviour.max_runs:
+        yield f"no progress: the handler ran more than {case.behaviour.max_runs} times"
+    elif case.end not in _list_allowed_ends(case):
+        yield f"wrong end: {case.end} after {case.runs} runs ({case.reason})"
+    elif case.end not in {End.SUCCEEDED, End.DROPPED} and not _names_its_cause(case):
+        yield f"wrong cause: {case.end} with ({case.reason})"
+
+
+def _list_allowed_ends(case: Case) -> tuple[End, ...]:
+    behaviour = case.behaviour
+    site = case.site
+    failures = (End.DROPPED,) if case.matches(["rejected-.* in (timer|schedule)"]) else site.failures
+    if behaviour.expectation is Expectation.FAILS:
+        return failures
+
+    is_outage = (behaviour.runs or 0) > 1
+    if behaviour.expectation is Expectation.EITHER or (is_outage and site.may_give_up):
+        return (End.SUCCEEDED, *failures)
+    return (End.SUCCEEDED,)
+
+
+def _names_its_cause(case: Case) -> bool:
+    if case.end is End.REFUSED and '"code":"internal"' in case.reason:
+        return case.behaviour_name.rpartition("-for-ever")[0] in BUGS  # A client gets no details of a bug.
+    return bool(re.search(case.behaviour.cause, case.reason))

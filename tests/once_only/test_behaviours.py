@@ -1,0 +1,51 @@
+"""Each behaviour in each kind of handler and hook of the plain system, under load and without any crash.
+
+`DOCKYARD_ONLY` selects cases by a regular expression, such as `locked in timer`. It also runs known gaps.
+"""
+
+import os
+import re
+
+import pytest
+
+from tests.conftest import PlatformFactory
+from tests.once_only.behaviours import BLOCKING, DELAYS, ERRORS, IDLE_TIMEOUT_SECONDS, LOCKS, RACES
+from tests.once_only.cases import list_cases
+from tests.once_only.directed_system import run_directed_system
+
+ONLY = os.environ.get("DOCKYARD_ONLY", "")
+SAMPLE = ["slow-beside-quick", "loses-once", "bug-for-ever", "rejected-once", "unavailable-once"]
+SELECTIONS = {
+    "sample": SAMPLE,
+    "errors": [*ERRORS],
+    "contention": [*LOCKS, *RACES],
+    "delays": [*DELAYS],
+    "blocking": [*BLOCKING],
+    "grouped": [*SAMPLE, "bug-once", "late-constraint-for-ever"],
+}
+# Regular expressions for the names of the cases that fail today, with what happens instead.
+KNOWN_GAPS = {
+    "(bug|cancelled|timeout-error|constraint|late-constraint|hangs)-for-ever in flow-step": (
+        "the step's event becomes a dead letter, where a saga would compensate"
+    ),
+    "slow-beside-quick in projection": "a projection never locks the contested row first, and keeps losing",
+}
+
+
+@pytest.mark.sweep_except("sample")
+@pytest.mark.parametrize("selection", SELECTIONS)
+async def test_healthy_work_succeeds_and_broken_work_ends_with_its_cause(
+    start_platform: PlatformFactory, selection: str
+) -> None:
+    cases = list_cases(SELECTIONS[selection])
+    selected = [case for case in cases if (re.search(ONLY, case.name) if ONLY else not case.matches(KNOWN_GAPS))]
+    settings = {"database_idle_transaction_timeout_seconds": IDLE_TIMEOUT_SECONDS} if selection == "blocking" else {}
+
+    async with run_directed_system(start_platform, settings, group_commit=selection == "grouped") as system:
+        violations = await system.run(selected)
+
+        for service in {case.site.service for case in selected if case.behaviour_name == "many-rows-beside-quick"}:
+            if not system.has_logged(service, "keeps losing"):
+                violations.append(f"many-rows-beside-quick in {service}: no warning")
+
+    assert not violations, "\n".join(violations)
