@@ -170,6 +170,20 @@ class Connection:
         else:
             await self.check_blocked()
 
+    def note_use(self) -> None:
+        """Record that the process is attending to the connection, and update `has_paused`."""
+        now = _monotonic()
+        has_idle_limit = self._has_begun and not self._is_streaming and not self._driver_lock.locked()
+        if has_idle_limit and now - self._used_at >= self._max_idle_seconds:
+            self.has_paused = True
+        self._used_at = now
+
+    def forget_pauses(self) -> None:
+        """Reset `has_paused`. Until `keep_alive` is called regularly, a slow statement looks like a pause too."""
+        if _monotonic() - self._used_at >= self._max_idle_seconds:
+            self._used_at = _monotonic()
+        self.has_paused = False
+
     async def check_blocked(self) -> bool:
         """Ask the server, on another connection, whether this one waits for another transaction's lock."""
         if self._is_blocked is None or not self._is_in_use():
@@ -336,14 +350,6 @@ class Connection:
                     self._driver.terminate()
                 self._used_at = _monotonic()  # The wait for a server that is down was no pause.
         return True
-
-    def note_use(self) -> None:
-        """Record that the process is attending to the connection, and update `has_paused`."""
-        now = _monotonic()
-        has_idle_limit = self._has_begun and not self._is_streaming and not self._driver_lock.locked()
-        if has_idle_limit and now - self._used_at >= self._max_idle_seconds:
-            self.has_paused = True
-        self._used_at = now
 
     def _refuse_statements(self) -> None:
         """Keep a task that still uses the connection from sending a statement that would commit by itself."""

@@ -156,6 +156,7 @@ class Watchdog:
             raise await self._report_timeout(self._timed_out.result())
 
     async def _watch_transaction(self, connection: Connection, endings: list["asyncio.Future[Any]"]) -> None:
+        connection.forget_pauses()
         while not any(ending.done() for ending in endings):
             if MONOTONIC() >= self._lock_deadline:
                 self._lock_deadline = math.inf

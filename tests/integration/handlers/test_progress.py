@@ -11,6 +11,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Action, Service, Transaction, UnavailableError
 from dockyard.handlers import executor
+from dockyard.handlers.watchdog import Invocation, run_handler
 from tests.conftest import DatabaseFactory
 from tests.support.running_service import LONG_TIMEOUTS, describe, rows, run_service, together
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -190,3 +191,22 @@ async def test_a_neighbour_that_blocks_the_event_loop_parks_no_good_work(
 
     assert await rows(url, "SELECT kind FROM dockyard.jobs WHERE parked") == parked
     assert await rows(url, "SELECT value FROM counters WHERE id = 1") == [(1,)]
+
+
+async def test_a_slow_statement_before_a_handler_is_not_taken_for_an_idle_transaction(url: str) -> None:
+    """The framework's own statements, such as the claim of a key, may wait for longer than the idle timeout."""
+    service = Service("counters")
+
+    async def add_after_a_slow_statement() -> None:
+        async with service.transaction() as tx:
+            await tx.connection.run(f"SELECT pg_sleep({1.5 * IDLE_SECONDS})")
+            add = Invocation("add", lambda: tx.connection.run(ADD), timeout_seconds=1)
+            await run_handler(service.settings, tx.connection, add)
+
+    async with (
+        run_service(service, url, database_idle_transaction_timeout_seconds=IDLE_SECONDS) as running,
+        running.locking(ADD),
+    ):
+        (outcome,) = await together(add_after_a_slow_statement())
+
+    assert describe(outcome) == "database-busy"
