@@ -178,6 +178,11 @@ def _list_allowed_ends(case: Case) -> tuple[End, ...]:
     if behaviour.expectation is Expectation.FAILS:
         return failures
 
+    # Recovery repeats these calls too, and races with the saga. If the saga uses up its attempts first, it compensates,
+    # which succeeds because the cause is then gone.
+    if case.matches(["in-doubt-for-long in (.*-sent|after-call|action-on-pending)"]):
+        failures = _UNDONE_OR_PARKED
+
     is_outage = (behaviour.runs or 0) > 1
     if behaviour.expectation is Expectation.EITHER or (is_outage and site.may_give_up):
         return (End.SUCCEEDED, *failures)
