@@ -1,4 +1,4 @@
-"""What an ordinary handler may do besides its work: change its arguments, fail, wait, or lose a race.
+"""The behaviours of an ordinary handler: it changes its arguments, fails, waits, or loses a race.
 
 With `DIRECTOR_PORT_ENV`, every handler and hook of the plain system reports each of its runs to the test, which replies
 with the behaviour for that run. The test thus counts the runs of all replicas, including those that are rolled back.
@@ -68,7 +68,7 @@ class Stock(StockBase):
 
 
 class Expectation(Enum):
-    """How work must end. If it fails, it must also name its cause."""
+    """The required outcome of a case. Work that fails must also name its cause."""
 
     SUCCEEDS = auto()
     FAILS = auto()
@@ -82,7 +82,7 @@ Act = Callable[[Any, str], Awaitable[None]]
 
 @dataclass(frozen=True)
 class Behaviour:
-    """What a handler does after it has changed all of its arguments.
+    """The action that a handler takes after it has changed all of its arguments.
 
     Attributes:
         runs: After this many runs the cause is gone, and the handler is healthy. None for never.

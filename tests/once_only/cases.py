@@ -10,7 +10,7 @@ from tests.once_only.shapes import Order
 
 
 class End(StrEnum):
-    """How work has ended. A saga that compensates because its order asks for that has succeeded."""
+    """The outcome of a case. A saga that compensates because its order asks for that has succeeded."""
 
     SUCCEEDED = "succeeded"
     COMPENSATED = "compensated"

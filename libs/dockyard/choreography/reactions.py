@@ -182,6 +182,7 @@ class Reaction:
         """Publish the event for a result or a rejection. Raise any other error, so that the trigger is retried."""
         if isinstance(outcome, IdempotencyKeyReusedError):
             raise FlowIdReusedError(tx.id, self.step)
+
         if self._is_compensation(trigger):
             self._publish_compensation(tx, trigger, outcome)
         elif isinstance(outcome, TransactionExpiredError):

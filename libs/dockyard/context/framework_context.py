@@ -54,7 +54,9 @@ class FrameworkContext(ServiceContext):
             settings.timeouts.idle_transaction_seconds,
             settings.timeouts.database_margin_seconds,
         )
-        open_pool, application = partial(Database, settings.database_url, timeouts=timeouts), f"dockyard-{name}"
+
+        open_pool = partial(Database, settings.database_url, timeouts=timeouts)
+        application = f"dockyard-{name}"
         self.reserved_database = open_pool(RESERVED_POOL_SIZE, application, pool="reserved", cache_plans=True)
         open_handler_pool = partial(open_pool, observer=self.reserved_database)
         database = open_handler_pool(settings.database_pool_size, application)
@@ -65,9 +67,11 @@ class FrameworkContext(ServiceContext):
         self.cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
         for pool in (database, self.short_lock_database, self.reserved_database, self.cluster_database):
             lifecycle.exit_stack.push_async_callback(pool.close)
+
         get_certificate_store(settings.tls_directory)  # Refuses invalid certificates at startup.
         leases = PostgresLeaseStore(self.cluster_database, settings.timeouts.lease_seconds)
         super().__init__(name, settings, clock, database, ClusterMembership(leases, clock), lifecycle, safeguards)
+
         self.lifecycle = lifecycle
         self.safeguards = safeguards
         self.time_offset = timedelta()

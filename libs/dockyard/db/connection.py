@@ -70,6 +70,7 @@ class Connection:
         self.keep_alive_seconds = idle_seconds_max / 4
         self.was_blocked = False
         self.has_paused = False
+
         self._max_idle_seconds = idle_seconds_max
         self._is_blocked = is_blocked
         self._pooled = pooled
@@ -78,6 +79,7 @@ class Connection:
         self._driver: asyncpg.Connection[Any] = self._dbapi.driver_connection
         self._on_stale = on_stale
         self._settings_sql = settings_sql
+
         # Whether statements belong to a transaction, and whether the server has it open.
         self._is_transactional = self._has_begun = False
         # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
@@ -401,13 +403,16 @@ class Connection:
         """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
         if self._is_transactional:
             self.guard.check_statement(sql)
+
         self.note_use()
         self.was_blocked = False
+
         async with self._driver_lock:
             if self.guard.has_ended:
                 raise RuntimeError("this transaction has ended; await all tasks that use it before its block ends")
             if not self._is_transactional:
                 return
+
             refuse_leftover_task()
             if not self._has_begun:
                 self._has_begun = True

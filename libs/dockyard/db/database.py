@@ -140,11 +140,13 @@ class Database:
         self.server_id = ""
         self._url = url
         self._application_name = application_name
+
         settings = SESSION_SETTINGS | timeouts.to_settings() | (INDEX_PLAN_SETTINGS if cache_plans else {})
         assignments = (f"set_config('{name}', {quote_literal(value)}, false)" for name, value in settings.items())
         self._settings_sql = f"SELECT {', '.join(assignments)}; {ENSURE_SYNCHRONOUS_COMMIT}"
         if rebuild_schema:
             self._settings_sql += "; " + PREPEND_SCHEMA.format(quote_literal(rebuild_schema))
+
         self._timeouts = timeouts
         self._observer = observer or self
         # Behind PgBouncer, the process id that the driver reports is not that of the server.
@@ -152,6 +154,7 @@ class Database:
         self._background_slots = asyncio.Semaphore(max(2, int(pool_size * BACKGROUND_SHARE)))
         self._stale_before = 0.0
         self._loop: asyncio.AbstractEventLoop | None = None
+
         self.engine = create_async_engine(
             "postgresql+asyncpg://",
             async_creator=self._connect,
@@ -166,6 +169,7 @@ class Database:
         event.listen(self.engine.sync_engine, "checkout", self._on_checkout)
         event.listen(self.engine.sync_engine, "checkin", self._on_checkin)
         event.listen(self.engine.sync_engine, "handle_error", self._on_error)
+
         metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(self._connections_in_use)
 
@@ -197,6 +201,7 @@ class Database:
             async with self.engine.connect() as pooled:
                 idle_seconds = self._timeouts.idle_transaction_seconds
                 connection = Connection(pooled, self._mark_stale, self._settings_sql, idle_seconds, self._is_blocked)
+
                 try:
                     current_request().raise_if_expired()
                     yield connection

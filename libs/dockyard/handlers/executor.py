@@ -202,7 +202,9 @@ class Executor(Generic[ItemT, OutcomeT]):
         self._name = name
         self._body = body
         self._rank = rank
-        self._keys, self._rows = KeyedLocks(), KeyedLocks()
+        self._keys = KeyedLocks()
+        self._rows = KeyedLocks()
+
         self._shares = context.get(_MainPoolShares)
         self._first_attempts = asyncio.Semaphore(self._shares.first_attempts_max + SHORT_LOCK_POOL_SIZE // 2)
         self._row_waiters = asyncio.Semaphore(max(1, self._shares.row_waiters_max - 1))
@@ -211,10 +213,12 @@ class Executor(Generic[ItemT, OutcomeT]):
             self._first_attempts = asyncio.Semaphore(max(1, self._shares.first_attempts_max - 1))
             self._row_waiters = self._shares.job_row_waiters
         self._row_waiter_count = 0
+
         self._tasks: set[asyncio.Task[OutcomeT]] = set()
         self._kept_setbacks: dict[Hashable, Setbacks] = {}
         self._warned_at = -math.inf
         self._is_draining = False
+
         self._group_timing = GroupTiming(context.settings.timeouts.group_commit_seconds)
         # An outcome is in a list, which is empty if the group has failed.
         self._groups: Batcher[_Ticket[ItemT], list[OutcomeT]] | None = None
@@ -250,11 +254,13 @@ class Executor(Generic[ItemT, OutcomeT]):
             lock_deadline=now + LOCK_WAIT_SHARE * caller_seconds,
         )
         self._admit(ticket)
+
         work = self._execute(ticket, ticket if key is None else key, otel_context.get_current())
         # Only the handler gets the caller's variables. The commit must not depend on them, for example on a deadline.
         ticket.task = task = asyncio.get_running_loop().create_task(work, context=Context())
         self._tasks.add(task)
         task.add_done_callback(self._forget)
+
         try:
             return await asyncio.shield(task)
         finally:

@@ -1,4 +1,4 @@
-"""What a handler's discarded runs have met, and what its next run does about that. See ADR 18.
+"""The record of a handler's conflicts and idle timeouts, which decides the locks of its next run. See ADR 18.
 
 | An earlier run has                    | The next run                                              |
 |---------------------------------------|-----------------------------------------------------------|

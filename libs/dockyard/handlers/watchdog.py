@@ -98,7 +98,7 @@ class Watchdog:
         task.add_done_callback(_ignore_error)
         try:
             await self._supervise(task)
-        except BaseException:
+        except BaseException:  # A cancellation must stop the handler too.
             self._timed_out.cancel()
             await self._abandon(task)
             raise
@@ -225,6 +225,7 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
             raise
         if is_lock_timeout(error) or (connection is not None and connection.was_blocked):
             raise _lock_wait_error(invocation.name) from error
+
         log.exception("handler timed out in a statement", extra={"handler": invocation.name})
         remedy = "the limit is DATABASE_STATEMENT_TIMEOUT_SECONDS, which `SET statement_timeout` can only lower"
         raise HandlerTimeoutError(f"a statement of {invocation.name} did not finish in time; {remedy}") from error

@@ -82,6 +82,7 @@ class TwoPhaseResource:
             InDoubtError: If the transaction may have been prepared. It is safe to retry.
         """
         self.check_name(command)
+
         try:
             async with self._steps.hold(command.step_key):
                 outcome = await self._executor.submit(
@@ -98,6 +99,7 @@ class TwoPhaseResource:
                 message = f"database {self._context.database.name} has reached max_prepared_transactions"
                 raise OverloadedError(message, code="too-many-prepared", retry_after_seconds=0.1) from error
             raise
+
         if outcome is None:
             return await self._replay(command)
         failpoint(AFTER_PREPARE)

@@ -390,6 +390,7 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             failed = replace(before, in_doubt=in_doubt, message=message)
             if entry.is_own_failure:
                 return replace(failed, failures=before.failures + 1, code=INTERNAL if entry.is_bug else str(kind))
+
             attempts = before.unreachable_attempts + 1
             return replace(
                 failed, unreachable_attempts=attempts, timed_out=entry.gives_up, code=str(FaultKind.UNAVAILABLE)

@@ -267,10 +267,12 @@ class StepInvoker:
             return StepFailed(step.name, attempt.number, FaultKind.IN_DOUBT, problem)
         if not pending.timeout:
             return StepPending(step.name, message, None)
+
         until = self._clock.now() + pending.timeout
         details = {
             to_safe_text(name): to_safe_text(value, DETAIL_LENGTH_MAX) for name, value in pending.details.items()
         }
+
         if step.on_pending is not None:
             hook = replace_fields(step.on_pending, argument=PendingStep(step.name, message, until, details))
             try:
@@ -281,6 +283,7 @@ class StepInvoker:
                 # Not UNAVAILABLE or QUEUED, which would mean that the pending action needs no compensation.
                 kind = FaultKind.NO_RESPONSE if is_outage else FaultKind.IN_DOUBT
                 return StepFailed(step.name, attempt.number, kind, problem)
+
         return StepPending(step.name, message, until, details)
 
     async def _do(self, step: Step, state: SagaState, attempt: ActivityAttempt, *, may_wait: bool) -> AnyLogEntry:

@@ -102,12 +102,15 @@ class ScriptedParticipants:
         assert attempt.run is not None
         if isinstance(activity, OtherSteps):
             return {activity.step or activity.action.name: False}  # No other saga is simulated.
+
         step = self.declared.get(attempt.step.partition(":")[0])
         if isinstance(activity, LocalActivity):
             return await self._execute_local(activity, step, attempt, fresh_run(attempt.run))
+
         assert isinstance(activity, RemoteActivity)
         if activity.build_request is not None and not activity.function:
             self.requests.append((attempt.step, activity.action.request_codec.decode(attempt.request)))
+
         try:
             return self._answer(
                 step, attempt, attempt.run if activity.function else copy_input(dict(self.requests).get(attempt.step))
@@ -147,13 +150,16 @@ class ScriptedParticipants:
     async def _execute_local(
         self, activity: LocalActivity, step: Step | None, attempt: ActivityAttempt, run: SagaRun[Any]
     ) -> Any:
-        handler, key = activity.handler, (attempt.step, activity.name + activity.operation)
+        handler = activity.handler
+        key = (attempt.step, activity.name + activity.operation)
         if handler is None or key in self._has_committed:  # Only `on_pending` is called again after its commit.
             return None
+
         is_hook = activity.argument is not None
         try:
             if step and not is_hook and (Operation(attempt.operation), step.name) in self._scripts:
                 return self._answer(step, attempt, run)
+
             argument = copy_input(activity.argument)
             if step and activity.operation is Operation.UNDO:
                 if (key_of_result := SagaStep[Any](step)) not in run:
@@ -162,6 +168,7 @@ class ScriptedParticipants:
             result = await self.invoke(activity.name, lambda tx: handler(tx, run, argument), run, activity.key)
         except DockyardError as error:
             raise _stored(error) if activity.may_fail and is_final_refusal(error) else error from None
+
         self._has_committed.add(key)
         return result
 

@@ -132,6 +132,7 @@ def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
             raise
         if not isinstance(error, UnavailableError) or isinstance(error, HandlerTimeoutError | FailedBeforeRequestError):
             raise ManualActionRequiredError(error.message, code=error.code) from error
+
         # A retry delay shows the caller that a dependency is failing, not this command.
         seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
         raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error

@@ -36,6 +36,7 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
             return None
         if call.kind is None and any(map(_blocks_others, calls.values())):
             return BLOCKED_CHECK_SECONDS
+
         is_in_flight = call.attempt_age_seconds < executor.functions.attempt_seconds_max
         may_be_dropped = executor.functions.http_client_only and call.kind in FORWARD_KINDS and not call.is_pending
         if call.has_saga and is_in_flight and may_be_dropped:
@@ -46,6 +47,7 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
             if call.failure_age_seconds > OUTAGE_SECONDS_MAX and await _has_saga_ended(context, call):
                 await executor.drop(call.command)
             return BLOCKED_CHECK_SECONDS
+
         call.command.trace_context = restore_context(job.traceparent)
         failed_at = context.clock.monotonic() - call.failure_age_seconds
         try:
