@@ -27,6 +27,7 @@ from dockyard_cli.api_client import (
 )
 from dockyard_cli.options_and_output import print_stderr
 
+PROJECTIONS_PATH = "/v1/projections"
 TRANSACTIONS_PATH = "/v1/transactions"
 VERSIONS_PATH = f"{TRANSACTIONS_PATH}/versions"
 # One transaction can have several sagas, which the list shows separately.

@@ -43,14 +43,8 @@ def get_checkout(event: ForwardEvent) -> events.Checkout:
         total=event.total,
         card=event.card,
         ship_to=event.ship_to,
-        time_left_ms=event.time_left_ms,
         cannot_wait=event.cannot_wait,
     )
-
-
-def time_left(event: ForwardEvent) -> float | None:
-    """Return how many seconds after this event the order service aborts the checkout, or None if it never does."""
-    return get_checkout(event).time_left_ms / 1000 or None
 
 
 def build_failure(tx: "Transaction", event_type: type[Any], code: str, message: str) -> object:

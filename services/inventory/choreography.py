@@ -3,7 +3,7 @@
 from dockyard import Transaction
 from inventory.service import service
 from shop.actions import DEDUCT_STOCK
-from shop.checkout_events import get_checkout, time_left, to_timestamp
+from shop.checkout_events import get_checkout, to_timestamp
 from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
 from shop.events.v1 import events_pb2 as events
 from shop.inventory.v1.inventory_pb2 import DeductStock, StockDeducted
@@ -18,5 +18,4 @@ service.join(
     DEDUCT_STOCK,
     request=lambda event: DeductStock(lines=event.lines),
     completed=_stock_deducted,
-    expires_after=time_left,
 )

@@ -2,13 +2,12 @@
 
 from pathlib import Path
 
-from dockyard import Service, ServiceSettings
+from dockyard import Service
 from inventory.models import Base
 from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
 service = Service(
     "inventory",
-    settings=ServiceSettings,
     metadata=Base.metadata,
     migrations=Path(__file__).parent / "migrations",
     description="Products, their prices and their stock.",

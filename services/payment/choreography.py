@@ -3,7 +3,7 @@
 from dockyard import PendingError, Transaction
 from payment.service import service
 from shop.actions import CHARGE, CONFIRMATION_URL
-from shop.checkout_events import time_left, to_timestamp
+from shop.checkout_events import to_timestamp
 from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
 from shop.events.v1 import events_pb2 as events
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
@@ -37,5 +37,4 @@ service.join(
     request=_charge_request,
     completed=_payment_charged,
     pending=_payment_pending,
-    expires_after=time_left,
 )

@@ -3,7 +3,7 @@
 from dockyard import Transaction
 from shipping.service import service
 from shop.actions import BOOK_SHIPMENT
-from shop.checkout_events import time_left, to_timestamp
+from shop.checkout_events import to_timestamp
 from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
 from shop.events.v1 import events_pb2 as events
 from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
@@ -18,5 +18,4 @@ service.join(
     BOOK_SHIPMENT,
     request=lambda event: BookShipment(address=event.checkout.ship_to, parcels=1),
     completed=_shipment_booked,
-    expires_after=time_left,
 )

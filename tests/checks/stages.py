@@ -152,7 +152,8 @@ SLOW_STAGES = (
     Stage(
         "behaviours",
         "Plain handlers of every kind that change their arguments, fail, wait or lose races, under load",
-        f"{PYTEST} --numprocesses 2 --dist worksteal -m sweep tests/once_only/test_behaviours.py",
+        f"{PYTEST} --numprocesses 2 --dist worksteal -m sweep"
+        " tests/once_only/test_behaviours.py tests/once_only/test_comparison.py",
     ),
     Stage(
         "histories",

@@ -5,12 +5,13 @@ from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
 
 import pytest_asyncio
+from msgspec.structs import replace
 
 from dockyard.messaging.broker import NumberShift
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from tests.support.server_processes import NAMESPACE
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 STREAM, OTHER = "trips:trips:0", "trips:trips:1"
 AT = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -41,14 +42,16 @@ async def test_an_event_arrives_as_it_was_added(broker: RedisStreamsBroker) -> N
     assert (delivery.data, delivery.stream, delivery.number) == (b"\0\xff", STREAM, 1)
 
 
-async def test_delivery_reports_its_age(broker: RedisStreamsBroker) -> None:
+async def test_the_time_at_the_broker_counts_against_the_time_to_live(broker: RedisStreamsBroker) -> None:
+    lasting, expiring = events("a", "b")
     await broker.reset_stream(STREAM, "w", 0)
-    await broker.publish({STREAM: (0, events("a"))})
-    (fresh,) = await broker.read({STREAM: 0}, 1, 0)
-    assert 0 <= fresh.age_seconds < WAIT_TIMEOUT_SECONDS
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while (await broker.read({STREAM: 0}, 1, 0))[0].age_seconds < fresh.age_seconds + 0.01:  # noqa: ASYNC110  (waits for real time)
-            await asyncio.sleep(0.001)
+    await broker.publish({STREAM: (0, [lasting, replace(expiring, ttl_ms=50)])})
+
+    async def has_only_the_second_expired() -> bool:
+        deliveries = await broker.read({STREAM: 0}, 2, 0)
+        return [delivery.remaining_seconds < 0 for delivery in deliveries] == [False, True]
+
+    await until(has_only_the_second_expired)
 
 
 async def test_events_are_read_in_order_after_an_offset(broker: RedisStreamsBroker) -> None:

@@ -53,9 +53,7 @@ EVENTS: list[Any] = [
     Planned(tripId="t", leg=Train(kind="train"), position=(1, "a")),
     Priced("x", {"EUR": 1}, datetime(2030, 1, 1, tzinfo=UTC)),
     Rented(Car(4), (1, "a")),
-    OrderPlaced(
-        order_id="o", lines=[Line(sku="a", quantity=1)], total=Money(), at=Timestamp(seconds=1), time_left_ms=5
-    ),
+    OrderPlaced(order_id="o", lines=[Line(sku="a", quantity=1)], total=Money(minor_units=5), at=Timestamp(seconds=1)),
     ErrorInfo(reason="r", metadata={"a": "b"}),
 ]
 SAMPLES = Topic(

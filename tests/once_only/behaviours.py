@@ -21,12 +21,17 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import (
     ConflictError,
+    DockyardError,
+    IdempotencyKeyReusedError,
     InDoubtError,
     InvalidRequestError,
     NotFoundError,
+    PermissionDeniedError,
     RecordedEvent,
     RejectedError,
+    RequestInProgressError,
     SagaRun,
+    UnauthenticatedError,
     UnavailableError,
 )
 from tests.support.waiting import work_for
@@ -213,6 +218,13 @@ _REFUSALS = {
     "not-found": _raising(NotFoundError),
     "invalid": _raising(InvalidRequestError),
 }
+_RARE_REFUSALS = {
+    "denied": _raising(PermissionDeniedError),
+    "unauthenticated": _raising(UnauthenticatedError),
+    "key-reused": _raising(IdempotencyKeyReusedError),
+    "in-progress": _raising(RequestInProgressError),
+    "base-error": _raising(DockyardError),
+}
 _HANGING = Behaviour(partial(_take, 3600), cause="did not finish", needs_transaction=True)
 _COMPUTING = replace(_HANGING, act=_compute, cause="to_thread")
 _RACING = Behaviour(_lose_a_race, cause="changed", needs_transaction=True, rows=1)
@@ -225,6 +237,9 @@ ERRORS = {
     "unavailable-for-long": replace(_raising(UnavailableError), runs=OUTAGE_RUNS),
     "in-doubt-once": replace(_raising(InDoubtError), runs=1),
     "in-doubt-for-long": replace(_raising(InDoubtError), runs=OUTAGE_RUNS, expectation=Expectation.EITHER),
+}
+RARE_ERRORS = {
+    f"{name}-for-ever": replace(behaviour, expectation=Expectation.FAILS) for name, behaviour in _RARE_REFUSALS.items()
 }
 RACES = {
     "loses-once": replace(_RACING, runs=1),
@@ -242,4 +257,4 @@ DELAYS = {
 }
 BLOCKING = _once_and_for_ever({"computes": _COMPUTING}, Expectation.SUCCEEDS)
 HEALTHY = "healthy"
-BEHAVIOURS = {**LOCKS, **DELAYS, **BLOCKING, **RACES, **ERRORS, HEALTHY: Behaviour(partial(_take, 0))}
+BEHAVIOURS = {**LOCKS, **DELAYS, **BLOCKING, **RACES, **ERRORS, **RARE_ERRORS, HEALTHY: Behaviour(partial(_take, 0))}

@@ -1,7 +1,7 @@
 """The kinds of handler and hook of the plain system, and the rules for a case: one behaviour in one of them."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
@@ -31,6 +31,7 @@ class Site:
         what: The name of its effect.
         failures: How its work may end if it is broken.
         may_give_up: Its saga holds resources, and therefore does not wait for the end of an outage.
+        needs_deadline: If it is broken, its flow has a dead letter until the deadline aborts the flow.
     """
 
     service: str
@@ -40,6 +41,7 @@ class Site:
     failures: tuple[End, ...] = (End.PARKED,)
     has_transaction: bool = True
     may_give_up: bool = False
+    needs_deadline: bool = False
 
 
 def _rejected(shape: str) -> Order:
@@ -88,16 +90,43 @@ SITES = {
     "after-undo": Site("depot", _rejected("charge"), "charge", "after undo"),
     "action-on-pending": Site("depot", Order(shape="review"), "review", "on_pending of the action"),
     "poll": _outside(Site("depot", Order(shape="review"), "review", "poll", ())),
-    "flow-step": Site("depot", "completing", "", "do", _UNDONE),
+    "flow-step": Site("depot", "completing", "", "do", _UNDONE, needs_deadline=True),
     "flow-on-success": Site("desk", "completing", "", "on_success", (*_UNDONE_OR_PARKED, *_DEAD)),
     "flow-on-abort": Site("desk", "stalling", "", "on_abort", (End.PARKED, *_DEAD)),
     "flow-on-failure": Site("desk", "stalling", "", "on_failure", (End.PARKED, *_DEAD)),
     "projection": Site("desk", "projection", "", "projection", (End.QUARANTINED,)),
 }
 
+_CHAIN = Order(shape="chain")
+_REJECTED_CHAIN = Order(shape="chain", rejected_at="store-last")
+# The places at which the two kinds of saga are compared. A flow's pivot is its `on_success`.
+PLACES = {
+    "first": Site("depot", _CHAIN, "store-first", "do", _UNDONE),
+    "middle": Site("depot", _CHAIN, "store-middle", "do", _UNDONE),
+    "last": Site("depot", _CHAIN, "store-last", "do", _UNDONE),
+    "undo": Site("depot", _REJECTED_CHAIN, "store-middle", "undo"),
+    "call-unsent": _outside(Site("depot", _CHAIN, "charge", "do", _UNDONE)),
+    "call-sent": _outside(Site("depot", _CHAIN, "charge", "sent do")),
+    "call-undo": _outside(Site("depot", _REJECTED_CHAIN, "charge", "undo")),
+    "pivot": Site("desk", _CHAIN, "local-0", "do", _UNDONE_OR_PARKED),
+}
+
+
+def _choreographed(site: Site) -> Site:
+    work = "chained" if site.work == _CHAIN else "chained-rejected"
+    if End.COMPENSATED in site.failures:
+        return replace(site, work=work, failures=_UNDONE, needs_deadline=True)
+    return replace(site, work=work, failures=_DEAD)
+
+
+COMPARED_SITES = {
+    **{f"orchestrated-{place}": site for place, site in PLACES.items()},
+    **{f"choreographed-{place}": _choreographed(site) for place, site in PLACES.items()},
+}
+
 # Regular expressions for the names of the cases that are left out, with the reasons.
 LEFT_OUT = {
-    "computes-.* in (?!(command|timer|subscriber|local-step|action)$).*": "each run stops a replica for a second",
+    "computes-.* in (?!(command|timer|subscriber|local-step|action|.*-middle)$).*": "each run stops a replica for 1 s",
     "rejected-.* in (.*-sent|poll)": "a function must not reject after its request has taken effect",
     ".*-for-ever in poll": "a poll is repeated until the pending action's timeout",
 }
@@ -110,6 +139,7 @@ class Case:
     Attributes:
         subject: The id of the work, and of its rows.
         reason: What an operator or the client is told about the failure.
+        dead_letter_reason: What an operator was told before the deadline aborted the flow.
         has_used_attempts: Its job has counted several failures. A slow machine could explain one.
         quick_writes: How often another transaction has increased one of its rows.
     """
@@ -123,6 +153,7 @@ class Case:
     quick_writes: int = 0
     end: End | None = None
     reason: str = ""
+    dead_letter_reason: str = ""
 
     @property
     def name(self) -> str:
@@ -134,20 +165,25 @@ class Case:
 
     @property
     def site(self) -> Site:
-        return SITES[self.site_name]
+        return SITES.get(self.site_name) or COMPARED_SITES[self.site_name]
 
     @property
     def has_cause(self) -> bool:
         """Whether the latest run misbehaves."""
         return self.runs <= (self.behaviour.runs or self.behaviour.max_runs)
 
+    @property
+    def needs_deadline(self) -> bool:
+        """Whether the flow's deadline must end a dead letter. It cannot end that of an outside call in doubt."""
+        return self.site.needs_deadline and not self.matches(["in-doubt-.* in choreographed-call-unsent"])
+
     def matches(self, patterns: Iterable[str]) -> bool:
         return any(re.fullmatch(pattern, self.name) for pattern in patterns)
 
 
-def list_cases(behaviours: Iterable[str]) -> list[Case]:
+def list_cases(behaviours: Iterable[str], sites: Collection[str] = SITES) -> list[Case]:
     """Return each of the behaviours in each kind of handler that can have it."""
-    cases = [Case(behaviour, site) for behaviour in behaviours for site in SITES]
+    cases = [Case(behaviour, site) for behaviour in behaviours for site in sites]
     possible = [case for case in cases if case.site.has_transaction or not case.behaviour.needs_transaction]
     return [case for case in possible if not case.matches(LEFT_OUT)]
 
@@ -181,7 +217,9 @@ def _list_allowed_ends(case: Case) -> tuple[End, ...]:
     # Recovery repeats these calls too, and races with the saga. If the saga uses up its attempts first, it compensates,
     # which succeeds because the cause is then gone.
     if case.matches(["in-doubt-for-long in (.*-sent|after-call|action-on-pending)"]):
-        failures = _UNDONE_OR_PARKED
+        failures = (End.COMPENSATED, *failures)
+    if site.needs_deadline and not case.needs_deadline:
+        failures = _DEAD
 
     is_outage = (behaviour.runs or 0) > 1
     if behaviour.expectation is Expectation.EITHER or (is_outage and site.may_give_up):
@@ -192,4 +230,4 @@ def _list_allowed_ends(case: Case) -> tuple[End, ...]:
 def _names_its_cause(case: Case) -> bool:
     if case.end is End.REFUSED and '"code":"internal"' in case.reason:
         return case.behaviour_name.rpartition("-for-ever")[0] in BUGS  # A client gets no details of a bug.
-    return bool(re.search(case.behaviour.cause, case.reason))
+    return bool(re.search(case.behaviour.cause, case.dead_letter_reason or case.reason))

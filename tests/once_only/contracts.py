@@ -8,7 +8,7 @@ import os
 import socket
 
 import httpx
-from pydantic import BaseModel
+from pydantic import BaseModel, create_model
 from sqlalchemy import text
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
@@ -22,6 +22,8 @@ GROUP_COMMIT = bool(os.environ.get(GROUP_COMMIT_ENV))
 # With behaviours, a step waits for longer than its handler may run, as it does by default.
 CALL_TIMEOUT_SECONDS = 5.0 if IS_DIRECTED else 1.5
 LOSE_RESPONSE = b"L"
+CLOSED = "the gate is closed"
+PACKING_SECONDS = 0.25
 # Only the behaviours need them. The process that grants a service its topics gets none of the test's variables.
 HAS_ALL_TOPICS = IS_DIRECTED or SEED_ENV not in os.environ
 
@@ -64,11 +66,30 @@ NOTICES, BATCHES, DELIVERIES = (
     Topic(name, events=[Work], publishers=["desk"], subscribers=["depot"])
     for name in ("notices", "batches", "deliveries")
 )
-# The depot lets the second step expire, so the deadline aborts each of these flows.
+DISPATCH = Action("depot", "dispatch", request=Stored)
+# The second step is always unavailable, so the deadline aborts each of these flows.
 STALLING = Choreography(
-    "stalling", starter="desk", started=Announced, steps=[ChoreographyStep(STORE, completed=Stored), CHARGE]
+    "stalling", starter="desk", started=Announced, steps=[ChoreographyStep(STORE, completed=Stored), DISPATCH]
 )
 COMPLETING = Choreography("completing", starter="desk", steps=[ChoreographyStep(STORE, completed=Stored)])
+
+# The saga `chain` and the choreography `chained` run these same actions.
+FIRST, MIDDLE, LAST = (
+    Action("depot", f"store-{position}", request=Work, result=Work) for position in ("first", "middle", "last")
+)
+CHAIN = {action.name: action for action in (FIRST, CHARGE, MIDDLE, LAST)}
+CHAINED = Choreography(
+    "chained",
+    starter="desk",
+    steps=[
+        ChoreographyStep(action, completed=create_model(f"Step{number}Completed", __base__=Work))
+        for number, action in enumerate(CHAIN.values(), start=1)
+    ],
+)
+
+# The step and its compensation each take `PACKING_SECONDS`, and the flow has a short timeout.
+PACK = Action("depot", "pack", request=Work)
+HURRIED = Choreography("hurried", starter="desk", steps=[PACK])
 
 
 async def append(tx: Transaction, what: str, *arguments: object, subject: str = "", step: str = "") -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from itertools import cycle
 from typing import Any
@@ -15,10 +15,11 @@ from dockyard.testing.running_system import TEST_SETTINGS
 from dockyard_cli.system import HOST
 from tests.conftest import PlatformFactory
 from tests.once_only.behaviours import DIRECTOR_PORT_ENV, HANDLER_TIMEOUT_SECONDS, HEALTHY, SCHEMA, Expectation
-from tests.once_only.cases import SITES, Case, End, check_case
+from tests.once_only.cases import COMPARED_SITES, SITES, Case, End, check_case
 from tests.once_only.checker import Receipt
+from tests.once_only.contracts import CLOSED
 from tests.once_only.shapes import BEHAVIOUR_SEED, Order
-from tests.once_only.system import POLL_SECONDS, WORK_TIMEOUT_SECONDS, PlainSystem
+from tests.once_only.system import MAKE_DEADLINES_DUE, POLL_SECONDS, WORK_TIMEOUT_SECONDS, PlainSystem
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import until
 
@@ -38,8 +39,6 @@ MAX_STARTING_CASES = 6
 MAX_RUNNING_CASES = 80
 WATCH_INTERVAL_SECONDS = 0.4
 LOAD_INTERVAL_SECONDS = 0.75
-# A schedule has only one run at a time.
-LOAD_SITES = [name for name in SITES if name != "schedule"]
 
 LOCK_STOCK = "SELECT FROM stock WHERE subject = $1 FOR UPDATE"
 ADD_STOCK = "INSERT INTO stock SELECT $1, generate_series(1, $2), 0"
@@ -50,10 +49,11 @@ WRITE_QUICKLY = """
 """
 MAKE_DUE = "UPDATE dockyard.jobs SET scheduled_at = now(), due_at = now() WHERE kind = 'schedule:' || $1 RETURNING true"
 # A timer's delays would add up to half a minute. The job of an outside call also waits for its saga, and is left alone.
+# So is a job with the given error, which never succeeds.
 SKIP_BACKOFF = """
     UPDATE dockyard.jobs SET due_at = now()
      WHERE error <> '' AND open_attempts = 0 AND NOT parked AND due_at > now() + interval '1 s'
-       AND id NOT IN (SELECT job_id FROM dockyard.external_calls)
+       AND id NOT IN (SELECT job_id FROM dockyard.external_calls) AND strpos(error, $1) = 0
 """
 AWAITS_EFFECT = """
     SELECT NOT EXISTS (SELECT FROM effects WHERE (id, what) = ($1, $2))
@@ -74,6 +74,14 @@ SELECT_STATES = """
         UNION ALL SELECT stream_id, 'quarantined', reason FROM dockyard.quarantined_streams WHERE attempts > 2
         UNION ALL SELECT id, what, '' FROM all_effects
     ) AS states (subject, state, reason) WHERE subject = ANY($1)
+"""
+SELECT_FAILURE_CODES = """
+    SELECT saga_id, entry->>'code' FROM dockyard.saga_log WHERE entry->>'type' = 'UndoDecided'
+     UNION ALL SELECT transaction_id, failure_code FROM dockyard.tracked_choreographies
+"""
+SELECT_FLOWS = """
+    SELECT transaction_id, coalesce(nullif(outcome, ''), status)
+      FROM dockyard.tracked_choreographies ORDER BY started_at
 """
 
 
@@ -98,13 +106,13 @@ class DirectedSystem(PlainSystem):
         for service in self._pools:
             await change_schema(self.platform, service, SCHEMA)
 
-    async def run(self, cases: Sequence[Case]) -> list[str]:
-        """Run the cases, with healthy work of every kind meanwhile and afterwards. Return the violations."""
+    async def run(self, cases: Sequence[Case], sites: Collection[str] = SITES) -> list[str]:
+        """Run the cases, with healthy work at the sites meanwhile and afterwards. Return the violations."""
         async with asyncio.TaskGroup() as group:
             watcher = group.create_task(self._watch())
             work = group.create_task(self._run_cases(cases))
-            await self._keep_loaded(work)
-            await self._run_cases([Case(HEALTHY, site) for site in SITES])
+            await self._keep_loaded(work, sites)
+            await self._run_cases([Case(HEALTHY, site) for site in sites])
             watcher.cancel()
 
         for violation in await self.find_new_violations():
@@ -116,16 +124,29 @@ class DirectedSystem(PlainSystem):
         self._violations += [str(violation) for violation in report.violations if violation.id not in awaits_operator]
         return sorted(self._violations)
 
+    async def start_flow(self, kind: str) -> str:
+        """Start a flow that belongs to no case, and return its id."""
+        flow_id = self._ids.new("flow")
+        await self._post(next(self._desks), f"/begin/{kind}", {"name": flow_id})
+        return flow_id
+
+    async def read_flows(self) -> dict[str, str]:
+        """Return the outcome of each flow, or else its status, oldest first."""
+        return dict(await self._fetch(SELECT_FLOWS))
+
+    async def read_failure_codes(self) -> dict[str, str]:
+        return dict(await self._fetch(SELECT_FAILURE_CODES))
+
     def has_logged(self, service: str, message: str) -> bool:
         return any(message in self.platform.home.log(replica).read_text() for replica in (service, f"{service}-2"))
 
-    async def _keep_loaded(self, work: asyncio.Task[None]) -> None:
+    async def _keep_loaded(self, work: asyncio.Task[None], sites: Collection[str]) -> None:
         """Start a healthy case of each kind in turn, unless the last one still runs, until the work is done."""
         latest: dict[str, asyncio.Task[None]] = {}
-        sites = cycle(LOAD_SITES)
+        turns = cycle(site for site in sites if site != "schedule")  # A schedule has only one run at a time.
         async with asyncio.TaskGroup() as group:
             while not work.done():
-                site = next(sites)
+                site = next(turns)
                 if site not in latest or latest[site].done():
                     latest[site] = group.create_task(self._run_case(Case(HEALTHY, site)))
                 await asyncio.wait([work], timeout=LOAD_INTERVAL_SECONDS)
@@ -207,7 +228,7 @@ class DirectedSystem(PlainSystem):
             await asyncio.sleep(POLL_SECONDS)
 
     async def _watch(self) -> None:
-        """Note the end of each case, with one query for all of them, and shorten the delays of failed jobs."""
+        """Note the end of each case, with one query for all of them, and shorten the waits of failed work."""
         while True:
             cases = [case for case in self._watched.values() if case.end is None]
             states: dict[str, list[tuple[str, str]]] = {case.subject: [] for case in cases}
@@ -218,9 +239,14 @@ class DirectedSystem(PlainSystem):
                 found = {state for state, _ in states[case.subject]}
                 case.reason = "; ".join(reason for _, reason in states[case.subject] if reason)
                 case.has_used_attempts |= "failing" in found
-                case.end = _find_end(case, found)
+                if case.needs_deadline and "dead letter" in found:
+                    case.dead_letter_reason = case.dead_letter_reason or case.reason
+                else:
+                    case.end = _find_end(case, found)
 
-            await self._fetch(SKIP_BACKOFF)
+            stalled = [case.subject for case in cases if case.dead_letter_reason]
+            await self._pools["desk"].execute(MAKE_DEADLINES_DUE, stalled)
+            await self._fetch(SKIP_BACKOFF, CLOSED)
             await asyncio.sleep(WATCH_INTERVAL_SECONDS)
 
     async def _keep_receipt(self, case: Case) -> None:
@@ -275,12 +301,20 @@ class DirectedSystem(PlainSystem):
 def _find_end(case: Case, states: set[str]) -> End | None:
     """Return how a case has ended, from the states of its work and the names of its effects."""
     work = case.site.work
+
     if isinstance(work, Order):
         is_as_ordered = case.reason.startswith(("as-ordered", "aborted"))
         ends = {
             "saga completed": End.SUCCEEDED,
             "saga compensated": End.SUCCEEDED if is_as_ordered else End.COMPENSATED,
             "saga parked": End.PARKED,
+        }
+    elif case.site_name in COMPARED_SITES:
+        ends = {
+            "dead letter": End.DEAD_LETTER,
+            "flow completed": End.SUCCEEDED,
+            "flow compensated": End.SUCCEEDED if "as-ordered" in case.reason else End.COMPENSATED,
+            "flow parked": End.PARKED,
         }
     elif work in {"timer", "schedule"} and states <= {"command"}:
         return End.DROPPED
@@ -293,6 +327,7 @@ def _find_end(case: Case, states: set[str]) -> End | None:
             "flow compensated": End.COMPENSATED,
             "flow parked": End.PARKED,
         }
+
     return next((end for state, end in ends.items() if state in states), None)
 
 

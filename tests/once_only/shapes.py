@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from pydantic import BaseModel
 
-from tests.once_only.contracts import CHARGE, REVIEW, STORE
+from tests.once_only.contracts import CHAIN, CHARGE, REVIEW, STORE
 
 GENERATED_COUNT = 12
 ITEMS = ("a", "b")
@@ -91,6 +91,7 @@ BEHAVIOUR_SHAPES = {
     "local": Shape("saga", "local-1 local-2", after="local-3"),
     **{step: Shape("saga", f"local-1 {step}") for step in ("store", "items", "outside", "charge", "review")},
     **{mode: Shape(mode, "local-1 store") for mode in ("tcc", "twophase")},
+    "chain": Shape("saga", " ".join(CHAIN)),
 }
 BEHAVIOUR_SEED = "behaviours"
 

@@ -87,6 +87,19 @@ SELECT_UNFINISHED = """
 MAKE_SCHEDULE_DUE = """
     UPDATE dockyard.jobs SET scheduled_at = now(), due_at = now() WHERE kind LIKE 'schedule:%' AND scheduled_at > now()
 """
+# Applies to the given flows, and to each flow of `STALLING` that has got as far as it can.
+MAKE_DEADLINES_DUE = """
+    WITH stalled AS (
+        UPDATE dockyard.tracked_choreographies SET deadline_at = now()
+         WHERE transaction_id IN (
+               SELECT transaction_id FROM dockyard.tracked_choreographies
+                WHERE status = 'running' AND deadline_at > now() + interval '1 minute'
+                  AND (transaction_id = ANY($1) OR (kind, last_event) = ('stalling', 'Stored'))
+                  FOR UPDATE SKIP LOCKED)
+        RETURNING transaction_id)
+    UPDATE dockyard.jobs SET scheduled_at = now(), due_at = now()
+     WHERE kind LIKE '%:deadline' AND key IN (TABLE stalled)
+"""
 
 # Gets the name of a replica and of the failpoint at which it is blocked, and returns the reply to it.
 FailpointHandler = Callable[[str, str], Awaitable[bytes]]
@@ -234,7 +247,8 @@ class PlainSystem:
         await self._post(replica, "/announcements", {"name": subject})
         await self._pools["desk"].execute(MAKE_SCHEDULE_DUE)
         query = "SELECT what FROM all_effects WHERE id = $1"
-        while ANNOUNCEMENT_EFFECTS - {what for (what,) in await self._fetch(query, subject)}:  # noqa: ASYNC110
+        while ANNOUNCEMENT_EFFECTS - {what for (what,) in await self._fetch(query, subject)}:
+            await self._pools["desk"].execute(MAKE_DEADLINES_DUE, [])
             await asyncio.sleep(POLL_SECONDS)
 
     async def _post(self, replica: str, path: str, body: object = None) -> Any:
@@ -282,9 +296,14 @@ class PlainSystem:
         while await self._pools["desk"].fetchval(query) != 2:  # noqa: ASYNC110
             await asyncio.sleep(POLL_SECONDS)
 
+    async def list_effects(self) -> list[Effect]:
+        """Return the effects in both services and in the outside API, oldest first."""
+        appended = [Effect(*row) for row in await self._fetch("TABLE all_effects")]
+        return sorted([*appended, *self.outside.journal.values()])
+
     async def find_new_violations(self) -> list[str]:
         """Check the whole history, because a replica may damage an earlier order."""
-        effects = [*(Effect(*row) for row in await self._fetch("TABLE all_effects")), *self.outside.journal.values()]
+        effects = await self.list_effects()
         sagas = {row[0]: StoredSaga(*row) for row in await self._fetch(SELECT_SAGAS)}
         history = History(self.shapes, self._receipts, self._announcements, effects, sagas, self.outside.requests)
         lost = [f"a counter has lost {count} updates" for (count,) in await self._fetch(COUNT_LOST_UPDATES) if count]

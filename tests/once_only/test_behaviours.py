@@ -1,6 +1,6 @@
 """Each behaviour in each kind of handler and hook of the plain system, under load and without any crash.
 
-`DOCKYARD_ONLY` selects cases by a regular expression, such as `locked in timer`. It also runs known gaps.
+`DOCKYARD_ONLY` selects cases by a regular expression, such as `locked in timer`.
 """
 
 import os
@@ -23,13 +23,6 @@ SELECTIONS = {
     "blocking": [*BLOCKING],
     "grouped": [*SAMPLE, "bug-once", "late-constraint-for-ever"],
 }
-# Regular expressions for the names of the cases that fail today, with what happens instead.
-KNOWN_GAPS = {
-    "(bug|cancelled|timeout-error|constraint|late-constraint|hangs)-for-ever in flow-step": (
-        "the step's event becomes a dead letter, where a saga would compensate"
-    ),
-    "slow-beside-quick in projection": "a projection never locks the contested row first, and keeps losing",
-}
 
 
 @pytest.mark.sweep_except("sample")
@@ -38,7 +31,7 @@ async def test_healthy_work_succeeds_and_broken_work_ends_with_its_cause(
     start_platform: PlatformFactory, selection: str
 ) -> None:
     cases = list_cases(SELECTIONS[selection])
-    selected = [case for case in cases if (re.search(ONLY, case.name) if ONLY else not case.matches(KNOWN_GAPS))]
+    selected = [case for case in cases if re.search(ONLY, case.name)]
     settings = {"database_idle_transaction_timeout_seconds": IDLE_TIMEOUT_SECONDS} if selection == "blocking" else {}
 
     async with run_directed_system(start_platform, settings, group_commit=selection == "grouped") as system:

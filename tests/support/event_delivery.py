@@ -1,5 +1,6 @@
 """Delivery of events to a running service's subscriptions without a broker, and direct access to its outbox."""
 
+import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -20,7 +21,8 @@ async def delivering(
     service: Service[Any],
     topic: Topic,
     *events: KeyedEvent,
-    age_seconds: float = 0.0,
+    ttl_ms: int = 0,
+    remaining_seconds: float = math.inf,
     traceparent: str = "",
     publisher: str = "",
 ) -> AsyncIterator[None]:
@@ -30,9 +32,9 @@ async def delivering(
     for number, (key, event) in enumerate(events, 1):
         codec = topic.codec(type(event))
         data, source = codec.encode(event), f"/services/{publisher or topic.publishers_of(type(event))[0]}"
-        deliveries.append(
-            DeliveredEvent("evt", topic.name, codec.name, source, key, "", traceparent, data, "", number, age_seconds)
-        )
+        delivery = DeliveredEvent("evt", topic.name, codec.name, source, key, "", traceparent, data, "", number, ttl_ms)
+        deliveries.append(delivery.expire_in(remaining_seconds))
+
     async with service.context.database.transaction() as connection:
         unit = UnitOfWork(service.registry.context, connection)
         await dispatcher.apply(unit, deliveries)
@@ -60,8 +62,8 @@ async def insert_into_outbox(connection: Any, event: OutgoingEvent) -> None:
     values = [column[0] for column in to_insert_params([event]).values()]
     await connection.execute(
         """
-        INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
+        INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
         """,
         *values,
     )

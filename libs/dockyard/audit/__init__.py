@@ -17,7 +17,7 @@ that, but it can yield `InFlight` to make the audit wait for other work too. A w
 until its deadline, so an invariant must accept the state in which it waits.
 
 The built-in invariants report sagas, holds and prepared transactions that are stuck as violations. They report parked
-sagas, quarantined event streams, dead letters and forced operator actions as warnings.
+sagas, stopped projections, quarantined event streams, dead letters and forced operator actions as warnings.
 """
 
 import lazy_loader

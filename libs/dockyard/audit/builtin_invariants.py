@@ -104,10 +104,20 @@ SELECT_DUE_TIMERS = text(
 )
 SELECT_PUBLISHED = text("SELECT stream, consumed_up_to, last_number FROM dockyard.outbox_streams")
 SELECT_CONSUMED = text("SELECT stream, number FROM dockyard.inbox")
+# A projection has stopped if a failed event lies after its checkpoint.
 COUNT_LAGGING_PROJECTIONS = text(
-    "SELECT count(*) FROM dockyard.projections WHERE sequence < (SELECT max(sequence) FROM dockyard.events)"
+    """
+    SELECT count(*) FROM dockyard.projections WHERE sequence < (SELECT max(sequence) FROM dockyard.events)
+       AND NOT EXISTS (SELECT FROM dockyard.quarantined_streams WHERE projection = name AND from_position > sequence)
+    """
 )
-SELECT_QUARANTINED = text("SELECT projection, stream_id, reason FROM dockyard.quarantined_streams")
+SELECT_UNAPPLIED_EVENTS = text(
+    """
+    SELECT projection, failed.stream_id, reason, type, from_position, from_position > projections.sequence AS is_stopped
+      FROM dockyard.quarantined_streams AS failed LEFT JOIN dockyard.projections ON name = projection
+      LEFT JOIN dockyard.events ON events.sequence = from_position
+    """
+)
 SELECT_DEAD_LETTERS = text(
     """
     SELECT kind, coalesce(min(attributes->>'subject'), key) AS subject, count(*) AS blocked,
@@ -229,11 +239,17 @@ async def timers_fire(db: Databases) -> AsyncIterator[Finding]:
 
 @invariant
 async def projections_are_current(db: Databases) -> AsyncIterator[Finding]:
-    """Wait until every projection has reached the newest event, and warn about the streams that one has skipped."""
+    """Wait until every projection has reached the newest event, and warn about the events that one cannot apply."""
     for service, session in db.items():
         yield InFlight(f"lagging projections in {service}", await session.scalar(COUNT_LAGGING_PROJECTIONS))
-        for projection, stream_id, reason in await session.execute(SELECT_QUARANTINED):
-            yield AuditWarning("quarantined", (stream_id,), f"{service}: not applied to {projection}: {reason}")
+
+        for row in await session.execute(SELECT_UNAPPLIED_EVENTS):
+            if row.is_stopped:
+                message = f"{row.projection} has stopped at {row.type}, position {row.from_position}: {row.reason}"
+                yield AuditWarning("stopped-projection", (row.stream_id,), f"{service}: {message}")
+            else:
+                message = f"not applied to {row.projection}: {row.reason}"
+                yield AuditWarning("quarantined", (row.stream_id,), f"{service}: {message}")
 
 
 @invariant

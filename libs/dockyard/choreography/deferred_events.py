@@ -9,32 +9,36 @@ from typing import NamedTuple
 
 from sqlalchemy import text
 
-from dockyard.db.batch_sql import bytea_arrays, text_arrays
+from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.idempotency.barrier import BarrierKey, Operation
 
 # One row per command: a duplicate that arrives before the outcome adds no second event.
 INSERT_EVENTS = text(
     """
-    INSERT INTO dockyard.deferred_events (transaction_id, step, operation, cause, data, traceparent)
-    SELECT * FROM unnest(:transaction_ids, :steps, :operations, :causes, :data, :traceparents)
+    INSERT INTO dockyard.deferred_events (transaction_id, step, operation, cause, data, traceparent, ttl_ms)
+    SELECT * FROM unnest(:transaction_ids, :steps, :operations, :causes, :data, :traceparents, :ttls)
                AS new (transaction_id, step, operation)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     """
-).bindparams(*text_arrays("transaction_ids", "steps", "operations", "causes", "traceparents"), *bytea_arrays("data"))
+).bindparams(
+    *text_arrays("transaction_ids", "steps", "operations", "causes", "traceparents"),
+    *bytea_arrays("data"),
+    *bigint_arrays("ttls"),
+)
 DELETE_EVENTS = text(
     """
     DELETE FROM dockyard.deferred_events
      USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
      WHERE (deferred_events.transaction_id, deferred_events.step, deferred_events.operation)
          = (ended.transaction_id, ended.step, ended.operation)
-    RETURNING ended.transaction_id, ended.step, ended.operation, cause, data, traceparent
+    RETURNING ended.transaction_id, ended.step, ended.operation, cause, data, traceparent, ttl_ms
     """
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 SELECT_EVENT = text(
-    "SELECT cause, data, traceparent FROM dockyard.deferred_events"
+    "SELECT cause, data, traceparent, ttl_ms FROM dockyard.deferred_events"
     " WHERE (transaction_id, step, operation) = (:transaction_id, :step, :operation)"
 )
 
@@ -45,13 +49,14 @@ class DeferredEvent(NamedTuple):
     cause: str
     data: bytes
     traceparent: str
+    ttl_ms: int
 
 
 async def store_deferred(connection: Connection, events: Mapping[BarrierKey, DeferredEvent]) -> None:
     """Store the event that triggered each command."""
     if events:
-        causes, data, traceparents = map(list, zip(*events.values(), strict=True))
-        values = {"causes": causes, "data": data, "traceparents": traceparents}
+        causes, data, traceparents, ttls = map(list, zip(*events.values(), strict=True))
+        values = {"causes": causes, "data": data, "traceparents": traceparents, "ttls": ttls}
         await connection.execute(INSERT_EVENTS, _key_columns(list(events)) | values)
 
 

@@ -7,16 +7,19 @@
 3. Each outcome is published as the step's `completed`, `rejected` or `compensated` event.
 
 An external action has no outcome yet after step 2. Its trigger is stored, and `_DeferredOutcomes` does step 3 when the
-outside system has responded. See docs/patterns/choreography.md.
+outside system has responded.
+
+A forward trigger has the flow's timeout as its time to live, and passes it on to the next one. An expired trigger is
+skipped, because the starter aborts that flow. See docs/patterns/choreography.md.
 """
 
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from types import NoneType
 from typing import Any
 
-import pydantic
 from google.protobuf.message import Message
 from sqlalchemy import text
 
@@ -40,12 +43,13 @@ from dockyard.grpc.validation import validate_message
 from dockyard.idempotency.barrier import BarrierClaimRequest, BarrierKey, Operation
 from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.idempotency.postgres_barrier import PostgresBarrier, may_be_purged_sql
-from dockyard.idempotency.results import from_outcome, known_result, record_outcomes, to_stored
+from dockyard.idempotency.results import from_outcome, is_final_refusal, known_result, record_outcomes, to_stored
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.participant.action_command import ActionCommand, Pending, RecordedOutcomes, outcome_listeners
 from dockyard.participant.registered_actions import ParticipantRuntime, RegisteredAction
 from dockyard.payload_types import annotations_of, is_model
+from dockyard.saga.log_entries import REQUEST_FAILED
 from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import record_error, restore_context
@@ -73,7 +77,6 @@ class Reaction:
     request: Callable[[Any], object] | None
     completed: Callable[[Transaction, Any, Any], object] | None
     pending: Callable[[Transaction, Any, PendingError], object] | None
-    expires_after: Callable[[Any], float | None] | None
 
     def __post_init__(self) -> None:
         """Raise `ValueError` if the step needs a callback that was not passed."""
@@ -95,6 +98,16 @@ class Reaction:
     def triggers(self) -> list[type]:
         """The types of the events to which the step reacts."""
         return [self.choreography.action_trigger(self.step), *self.choreography.compensation_triggers(self.step)]
+
+    @property
+    def replaces(self) -> Mapping[type, Sequence[type]]:
+        """The events that replace the step's forward trigger in the retry queue: any failure event of its flow.
+
+        The step's own compensation triggers are not enough. If this service also has a later step, they arrive only
+        after that step's compensation, which waits in the same queue.
+        """
+        trigger = self.choreography.action_trigger(self.step)
+        return dict.fromkeys(self.choreography.failure_events, (trigger,))
 
     def start(self, context: FrameworkContext, actions: Mapping[str, RegisteredAction[Any, Any]]) -> None:
         """Listen for the outcomes of an external action. Raises `StartupError` if a handler is missing."""
@@ -123,12 +136,14 @@ class Reaction:
         """Execute the commands that a batch triggers, and publish or defer their outcomes."""
         triggers = await self._build_commands(batch)
         outcomes = await unit.context.get(ParticipantRuntime).execute_in_unit(unit, list(triggers))
+
         deferred = {}
         for (command, received), outcome in zip(triggers.items(), outcomes, strict=True):
             if isinstance(outcome, Pending):  # An external action, which is called after the commit.
                 cause = self._name_trigger(type(received.event))
-                deferred[command.key] = DeferredEvent(cause, received.delivery.data, received.tx.traceparent)
-            elif isinstance(outcome, InvalidRequestError):
+                delivery = received.delivery
+                deferred[command.key] = DeferredEvent(cause, delivery.data, received.tx.traceparent, delivery.ttl_ms)
+            elif _is_unstored_refusal(outcome):
                 self._publish_and_trace(received, await self._store_rejection(received, outcome, command))
             else:
                 self._publish_and_trace(received, outcome)
@@ -140,8 +155,10 @@ class Reaction:
         for received in batch:
             if self._is_compensation(received.event):
                 received.delivery.span.set_attribute(names.COMPENSATION, True)
-            elif self._has_expired(received):
+            elif received.delivery.remaining_seconds <= 0:
+                self._report_skipped(received)
                 continue
+
             try:
                 triggers[self._build_command(received)] = received
             except (InvalidRequestError, RejectedError) as error:
@@ -154,37 +171,44 @@ class Reaction:
             self.step.action,
             received.tx.id,
             Operation.UNDO if is_compensation else Operation.DO,
-            None if is_compensation else self._build_request(received.event),
+            None if is_compensation else self._build_request(received),
             coordinator=self.choreography.starter,
             is_choreographed=True,
             may_fail=not is_compensation,
             trace_context=restore_context(received.tx.traceparent),
         )
 
-    def _build_request(self, event: object) -> object:
-        """Build the action's request, and raise `InvalidRequestError` if a coordinator could not have sent it."""
+    def _build_request(self, received: ReceivedEvent) -> object:
+        """Build the action's request. Raises `RejectedError` or `InvalidRequestError`, with the codes of a saga."""
+        action = self.step.action
         try:
-            request = self.request(copy_input(event)) if self.request else event
-        except pydantic.ValidationError as error:
-            # Pydantic's own message quotes the input, which may be sensitive.
-            raise InvalidRequestError(f"the event does not yield a valid {error.title}") from None
+            request = self.request(copy_input(received.event)) if self.request else received.event
+            action.request_codec.check_type(request)
+        except RejectedError:
+            raise
+        except (Exception, asyncio.CancelledError) as error:  # Nothing is awaited here, so this task was not cancelled.
+            extra = {"transaction_id": received.tx.id, "step": action.name}
+            log.exception("choreography: a step's request function failed", extra=extra)
+            # The message is published, and the error's own text may quote the event.
+            message = f"the request function of step {action.name} failed with {type(error).__name__}"
+            raise RejectedError(message, code=REQUEST_FAILED) from None
+
         if isinstance(request, Message):
             validate_message(request)
         return request
 
     def _publish_and_trace(self, received: ReceivedEvent, outcome: Any) -> None:
         """Publish a command's outcome, and record a rejection on the consumer's span once it has committed."""
-        self.publish_outcome(received.tx, received.event, outcome)
+        self.publish_outcome(received.tx, received.event, outcome, received.delivery.ttl_ms)
         if isinstance(outcome, RejectedError):
             received.tx.after_commit(partial(record_error, received.delivery.span, outcome))
 
-    def publish_outcome(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
+    def publish_outcome(self, tx: Transaction, trigger: Any, outcome: Any, ttl_ms: int) -> None:
         """Publish the event for a result or a rejection. Raise any other error, so that the trigger is retried."""
-        if isinstance(outcome, IdempotencyKeyReusedError):
-            raise FlowIdReusedError(tx.id, self.step)
-
         if self._is_compensation(trigger):
             self._publish_compensation(tx, trigger, outcome)
+        elif isinstance(outcome, IdempotencyKeyReusedError):
+            raise FlowIdReusedError(tx.id, self.step)
         elif isinstance(outcome, TransactionExpiredError):
             # The action may have succeeded before the purge. A rejection would wrongly compensate the earlier steps.
             log.warning("choreography: ignored an event of a purged flow", extra={"transaction_id": tx.id})
@@ -196,7 +220,7 @@ class Reaction:
         elif isinstance(outcome, Exception):
             raise outcome
         else:
-            publish(tx, self.choreography, self.step.completed, self._build_completed(tx, trigger, outcome))
+            publish(tx, self.choreography, self.step.completed, self._build_completed(tx, trigger, outcome), ttl_ms)
 
     def _publish_compensation(self, tx: Transaction, trigger: Any, outcome: Any) -> None:
         if isinstance(outcome, RejectedError):
@@ -218,9 +242,10 @@ class Reaction:
         topic = self.choreography.topic
         return f"{topic.name}:{topic.codec(event_type).name}"
 
-    def _has_expired(self, received: ReceivedEvent) -> bool:
-        seconds = self.expires_after(copy_input(received.event)) if self.expires_after else None
-        return seconds is not None and received.delivery.age_seconds >= seconds
+    def _report_skipped(self, received: ReceivedEvent) -> None:
+        message = "choreography: skipped a step whose event is older than the flow's timeout"
+        extra = {"transaction_id": received.tx.id, "step": self.step.action.name}
+        received.tx.after_commit(partial(log.warning, message, extra=extra))
 
     async def _find_purged_ids(self, unit: UnitOfWork, batch: Sequence[ReceivedEvent]) -> set[str]:
         """Return the ids whose records may have been purged. Raises `FlowIdReusedError` if another caller used one."""
@@ -255,11 +280,19 @@ class Reaction:
         return from_outcome(outcome, action.result_codec)
 
 
-def publish(tx: Transaction, choreography: Choreography, event_type: type, event: object) -> None:
+def _is_unstored_refusal(outcome: object) -> bool:
+    """Return whether an outcome must be stored as a rejection, such as a `NotFoundError` from a `before` hook."""
+    if isinstance(outcome, RejectedError | IdempotencyKeyReusedError):
+        return False
+    return isinstance(outcome, DockyardError) and is_final_refusal(outcome)
+
+
+def publish(tx: Transaction, choreography: Choreography, event_type: type, event: object, ttl_ms: int = 0) -> None:
     """Publish an event of the flow `tx.id`. Raises `TypeError` if it is not exactly of `event_type`."""
     if type(event) is not event_type:
         raise TypeError(f"the choreography {choreography.name} needs {event_type.__name__}, not {type(event).__name__}")
-    tx.unit.context.get(Publisher).add(tx.unit, choreography.topic, event, tx.id, tx.traceparent, lazy=False)
+    publisher = tx.unit.context.get(Publisher)
+    publisher.add(tx.unit, choreography.topic, event, tx.id, tx.traceparent, lazy=False, ttl_ms=ttl_ms)
 
 
 def publish_failure(tx: Transaction, choreography: Choreography, event_type: type, code: str, message: str) -> None:
@@ -286,7 +319,7 @@ class _DeferredOutcomes:
                 reaction, event_type = self.triggers[event.cause]
                 tx = Transaction(unit, key.transaction_id, key.step, traceparent=event.traceparent)
                 trigger = reaction.choreography.topic.codec(event_type).receive(event.data)
-                reaction.publish_outcome(tx, trigger, outcome)
+                reaction.publish_outcome(tx, trigger, outcome, event.ttl_ms)
 
 
 class CompensationRejectedError(Exception):

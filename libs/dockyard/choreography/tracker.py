@@ -24,10 +24,11 @@ from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.connection import Row
 from dockyard.db.purge import SECONDS_PER_DAY
-from dockyard.errors import ConflictError, NotFoundError, RejectedError, check_timeout
+from dockyard.errors import ConflictError, DockyardError, NotFoundError, RejectedError, ceil_ms, check_timeout
 from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
+from dockyard.idempotency.results import is_final_refusal
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.payloads import Codec, codec_for, to_safe_text
@@ -121,13 +122,17 @@ class ChoreographyTracker:
         oldest_kept_ms = max(0, clock.unix_ms() - round(days * SECONDS_PER_DAY * 1000))
         if not is_sortable_id(flow_id) or flow_id < min_id_at(flow_id.rpartition("_")[0], oldest_kept_ms):
             raise ValueError(f"{flow_id!r} is not a new id: {NEW_ID_REMEDY}")
-        publish(_for_flow(tx, flow_id), self.choreography, self.choreography.started, event)
+
+        ttl_ms = ceil_ms(self._get_timeout_seconds(tx.unit))
+        publish(_for_flow(tx, flow_id), self.choreography, self.choreography.started, event, ttl_ms)
         tx.unit.defer(self._write_starts, _Start(flow_id, tx.traceparent, clock.now()))
 
     def on_success(self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, event)`, which gets the last step's `completed` event as the flow completes.
 
-        It does not run after an abort. If it raises `RejectedError`, the flow is aborted instead.
+        It does not run after an abort. Its errors mean the same as those of a saga's pivot: `RejectedError`,
+        `ConflictError`, `NotFoundError` and the other errors that forbid a retry abort the flow instead. After any
+        other error it is retried, and the flow is aborted at its deadline.
         """
         return self._add_hook("on_success", hook, "event")
 
@@ -240,8 +245,9 @@ class ChoreographyTracker:
             for received, failure in endings
         ]
         outcomes = await invoke_handlers(unit, invocations, prefetch if "prefetch" in self._hooks else None)
+
         for (received, failure), outcome in zip(endings, outcomes, strict=True):
-            if isinstance(outcome, RejectedError) and failure is None:
+            if failure is None and isinstance(outcome, DockyardError) and is_final_refusal(outcome):
                 await self.abort(received.tx, received.tx.id, outcome.code, outcome.message)
             elif isinstance(outcome, Exception):
                 raise outcome
@@ -315,9 +321,13 @@ class ChoreographyTracker:
             tx = Transaction(unit, traceparent=row.traceparent)
             tx.schedule(self._deadline, None, at=row.deadline_at + unit.context.time_offset, key=row.transaction_id)
 
-    def _values(self, unit: UnitOfWork) -> Mapping[str, object]:
+    def _get_timeout_seconds(self, unit: UnitOfWork) -> float:
         timeout = self._timeout_seconds
-        seconds = (timeout() if callable(timeout) else timeout) + unit.context.settings.breakpoint_seconds
+        seconds = timeout() if callable(timeout) else timeout
+        return seconds + unit.context.settings.breakpoint_seconds
+
+    def _values(self, unit: UnitOfWork) -> Mapping[str, object]:
+        seconds = self._get_timeout_seconds(unit)
         return {"kind": self.kind, "seconds": seconds, "undo_seconds": seconds * COMPENSATION_TIMEOUT_FACTOR}
 
     async def _enforce_deadline(self, tx: Transaction, _: None) -> None:
@@ -343,6 +353,17 @@ class ChoreographyTracker:
         else:
             extra = {"transaction_id": tx.id, "code": code}
             tx.after_commit(lambda: log.warning("stalled choreography aborted", extra=extra))
+
+
+def list_hook_replacements(choreography: Choreography) -> Mapping[type, Sequence[type]]:
+    """Map each failure event to the events that it replaces in the starter's retry queue.
+
+    These trigger `on_success` and `on_pending`, which a failed flow no longer needs. If such a hook has a bug, its dead
+    letter must not block the starter's own compensation or `on_failure`.
+    """
+    pending = [step.pending for step in choreography.steps if step.pending]
+    triggers = (choreography.steps[-1].completed, *pending)
+    return dict.fromkeys(choreography.failure_events, triggers)
 
 
 async def _park(tx: Transaction, reason: str) -> None:

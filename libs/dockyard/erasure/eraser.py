@@ -10,9 +10,10 @@ from sqlalchemy import text
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import open_unit
 from dockyard.db.connection import Connection
+from dockyard.db.errors import translate_errors
 from dockyard.erasure import older_data, work_tables
 from dockyard.erasure.contract import ErasureRequest, ErasureResult
-from dockyard.errors import ManualActionRequiredError, PendingError, RejectedError, UnavailableError
+from dockyard.errors import LockTimeoutError, ManualActionRequiredError, PendingError, RejectedError, UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.loading import restore
 from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
@@ -58,11 +59,13 @@ ERASE_VALUES = text(
     """
 )
 DELETE_SNAPSHOTS = text(f"DELETE FROM dockyard.snapshots WHERE (stream_id, stream_type) IN ({_STREAMS})")  # noqa: S608
-# The error of a projection may quote a value.
-CLEAR_QUARANTINE_REASONS = text(
+LOCK_CHECKPOINTS = text("SELECT FROM dockyard.projections ORDER BY name FOR UPDATE")
+# The error of a projection may quote a value. That of a stopped one may quote the row of any aggregate.
+CLEAR_PROJECTION_ERRORS = text(
     f"""
     UPDATE dockyard.quarantined_streams SET reason = 'personal data was erased', retry_at = now()
      WHERE stream_id IN (SELECT stream_id FROM ({_STREAMS}) AS streams)
+        OR from_position > (SELECT sequence FROM dockyard.projections WHERE name = projection)
     """  # noqa: S608  (a constant)
 )
 COUNT_PLAIN_EVENTS = text(
@@ -205,16 +208,29 @@ class Eraser:
                 await clock.sleep(POLL_INTERVAL_SECONDS)
         await clock.sleep(2 * RECENT_SECONDS)
 
+    async def _pause_projections(self, connection: Connection) -> None:
+        """Keep projections from copying a value out of a row, to another row or an error, while it is overwritten."""
+        try:
+            with translate_errors(self._database.name):
+                await connection.execute(LOCK_CHECKPOINTS)
+        except LockTimeoutError as error:
+            raise _waiting_for("a projection to finish its batch", retry_after_seconds=1) from error
+
     async def _erase_copies(self, tx: Transaction, request: ErasureRequest) -> None:
-        connection, subject = tx.connection, {"subject": request.subject}
+        connection = tx.connection
+        subject = {"subject": request.subject}
+        await self._pause_projections(connection)
+
         if await connection.scalar(HAS_VALUES, subject):
             raise _waiting_for("the subject's records to stop changing")
         if projection := await connection.scalar(SELECT_REBUILD, {"prefix": SCHEMA_PREFIX}):
             raise _waiting_for(f"the rebuild of {projection} to end; if it has stopped, start it again")
+
         await connection.execute(DELETE_SNAPSHOTS, subject)
-        await connection.execute(CLEAR_QUARANTINE_REASONS, subject)
+        await connection.execute(CLEAR_PROJECTION_ERRORS, subject)
         if self._function is None:
             return
+
         invocation = Invocation(name_of(self._function), partial(self._function, tx, request), None)
         try:
             await run_handler(self._context.settings, connection, invocation)

@@ -9,7 +9,9 @@ from pydantic import Field
 from dockyard.auth.identity import current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.db.connection import Connection
 from dockyard.errors import NotFoundError
+from dockyard.eventsourcing.failed_events import find_first_failure
 from dockyard.eventsourcing.projection import NAME_LENGTH_MAX, NAME_PATTERN, Projection
 from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS
 from dockyard.http.idempotency_header import idempotency_key
@@ -28,10 +30,21 @@ class _ProgressOut(ResponseBody):
     )
 
 
+class UnappliedEventOut(ResponseBody):
+    """An event that a projection cannot apply. It is retried until it succeeds."""
+
+    position: int = Field(description="The event's position in the event store.")
+    type: str
+    aggregate_id: str
+    error: str = Field(description="The error of the latest attempt.")
+    attempts: int
+
+
 class ProjectionOut(_ProgressOut):
     """A projection and the progress of its read model."""
 
     name: str
+    stopped_at: UnappliedEventOut | None = Field(description="The event at which the projection has stopped, if any.")
 
 
 class ProjectionListOut(ResponseBody):
@@ -74,11 +87,8 @@ class ProjectionAdmin:
         @routes.get("", dependencies=READING_OPERATORS)
         async def list_projections() -> ProjectionListOut:
             """List the service's read models and how far each has caught up with the event store."""
-            items = []
             async with self._get_context().database.read() as connection:
-                for name in self._projections:
-                    position, newest, count = (await connection.execute(SELECT_LIVE_PROGRESS, {"view": name})).one()
-                    items.append(ProjectionOut(name=name, position=position, newest=newest, quarantined_streams=count))
+                items = [await _describe(connection, projection) for projection in self._projections.values()]
             return ProjectionListOut(projections=items)
 
         @routes.post("/{name}/rebuild", dependencies=OPERATORS)
@@ -107,3 +117,13 @@ class ProjectionAdmin:
             return RebuildProgressOut.model_validate(progress)
 
         return routes
+
+
+async def _describe(connection: Connection, projection: Projection) -> ProjectionOut:
+    position, newest, count = (await connection.execute(SELECT_LIVE_PROGRESS, {"view": projection.name})).one()
+    failed = None if projection.quarantine else await find_first_failure(connection, projection.name)
+    stopped_at = None if failed is None else UnappliedEventOut.model_validate(failed)
+
+    return ProjectionOut(
+        name=projection.name, position=position, newest=newest, quarantined_streams=count, stopped_at=stopped_at
+    )

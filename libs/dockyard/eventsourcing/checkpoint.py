@@ -26,7 +26,7 @@ ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None
 async def project_next_events(connection: Connection, checkpoint: "Checkpoint", apply: ProjectionHandler) -> EventPage:
     """Read the events after the checkpoint, move it, and apply them. The caller's transaction does all, or nothing."""
     position = await checkpoint.lock(connection)
-    page = await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
+    page = await read_page(connection, position)
     if page.reached > position:
         events = await checkpoint.move_past(connection, page)
         if events:
@@ -34,13 +34,23 @@ async def project_next_events(connection: Connection, checkpoint: "Checkpoint", 
     return page
 
 
+async def read_page(connection: Connection, position: int) -> EventPage:
+    """Read as many events after a position as one transaction applies."""
+    return await PostgresEventStore(connection).read_after(position, BATCH_SIZE_MAX)
+
+
+class ProjectionStoppedError(Exception):
+    """An error for a batch that would pass an event at which another replica has stopped the projection."""
+
+
 class Checkpoint:
     """A projection's position in the event store. `quarantine` describes its failed streams, as of the last `lock`."""
 
-    def __init__(self, name: str, stream_types: Collection[str], prefix: str) -> None:
+    def __init__(self, name: str, stream_types: Collection[str], prefix: str, *, stops: bool) -> None:
         self._name = name
         self._stream_types = stream_types
         self._prefix = prefix
+        self._stops = stops
         self.quarantine = QuarantineStats()
 
     async def lock(self, connection: Connection) -> int:
@@ -51,21 +61,29 @@ class Checkpoint:
         return int(position)
 
     async def move_past(self, connection: Connection, page: EventPage) -> list[StoredEvent]:
-        """Move to the end of a page. Return its events for this projection, except those of quarantined streams."""
+        """Move to the end of a page. Return its events for this projection, except those of quarantined streams.
+
+        Raises:
+            ProjectionStoppedError: If the projection has a failed event, and no quarantine.
+        """
+        failed = await self.move_to(connection, page)
+        if failed and self._stops:
+            raise ProjectionStoppedError(self._name)
+
+        own_events = [event for event in page.events if event.stream_type in self._stream_types]
+        return [event for event in own_events if event.stream_id not in failed]
+
+    async def move_to(self, connection: Connection, page: EventPage) -> set[str]:
+        """Move to the end of a page, and return the failed streams that hold back any of its events."""
         # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
         stream_ids = [event.stream_id for event in page.events]
-        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids}
-        quarantined = set(await connection.scalar(with_prefix(ADVANCE_CHECKPOINT, self._prefix), params))
-        return [
-            event
-            for event in page.events
-            if event.stream_type in self._stream_types and event.stream_id not in quarantined
-        ]
+        params = {"name": self._name, "sequence": page.reached, "stream_ids": stream_ids, "stops": self._stops}
+        return set(await connection.scalar(with_prefix(ADVANCE_CHECKPOINT, self._prefix), params))
 
 
 @dataclass(frozen=True, slots=True)
 class QuarantineStats:
-    """Statistics on the event streams that a projection has quarantined because it could not apply them.
+    """Statistics on the event streams that a projection has quarantined, or at which it has stopped.
 
     Attributes:
         count: Number of quarantined streams.
@@ -90,11 +108,11 @@ STATE_SQL = """
 """
 LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
 SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
-# Also returns those of the given streams that are quarantined.
+# Also returns those of the given streams that have failed, or all failed streams if the projection stops for them.
 ADVANCE_CHECKPOINT = """
     UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
     RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
-                     WHERE projection = :name AND stream_id = ANY(CAST(:stream_ids AS text[])))
+                     WHERE projection = :name AND (:stops OR stream_id = ANY(CAST(:stream_ids AS text[]))))
 """
 
 

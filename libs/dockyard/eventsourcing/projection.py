@@ -17,6 +17,7 @@ from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.events import RecordedEvent
 from dockyard.eventsourcing.loading import to_recorded
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
+from dockyard.eventsourcing.projection_updater import work_prefix
 from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
@@ -58,6 +59,7 @@ class Projection:
     Attributes:
         name: The name in metrics, in the admin API and in `dockyard rebuild-projection`.
         function: The decorated function, which a unit test can call.
+        quarantine: True if a failed event holds back only its own aggregate, and false if it stops the projection.
     """
 
     def __init__(
@@ -68,12 +70,16 @@ class Projection:
         function: Callable[..., Awaitable[None]],
         applier: Applier,
         get_context: Callable[[], FrameworkContext],
+        *,
+        quarantine: bool = False,
     ) -> None:
         if not NAME_PATTERN.fullmatch(name):
             raise ValueError(f"a projection's name must match {NAME_PATTERN.pattern}, not {name!r}")
         if not tables:
             raise ValueError(f"list the tables that projection {name} writes, so that a rebuild can replace them")
+
         self.name = name
+        self.quarantine = quarantine
         self._classes = {definition_of(cls).name: cls for cls in ([of] if isinstance(of, type) else of)}
         self.tables = [item if isinstance(item, Table) else item.__table__ for item in tables]
         self.function = function
@@ -92,7 +98,8 @@ class Projection:
             timeout_seconds: How long to wait.
 
         Raises:
-            UnavailableError: With the code `read-model-stale`, if the read model does not catch up in time.
+            UnavailableError: With the code `read-model-stale`, if the read model does not catch up in time, as
+                when the projection has stopped at an earlier event.
             InvalidRequestError: If `position` was never issued.
             RuntimeError: If the caller is inside a transaction, which can hold the read model back.
         """
@@ -133,10 +140,15 @@ class Projection:
                 append-only, partitioned or has row-level security, or the handler names one with its schema in SQL that
                 bypasses the session, or writes a table that `tables` omits. Without `force`, also if the result is
                 worse (code `rebuild-incomplete`): the handler fails on more aggregates, or leaves a filled table empty.
+                Without `quarantine`, any event that fails has that result, even with `force`.
         """
         context = self._get_context()
-        names, url = self._format_tables(), context.settings.database_url
-        rebuilder = ProjectionRebuilder(url, self.name, self._classes, names, self._apply, context.clock)
+        names = self._format_tables()
+        url = context.settings.database_url
+
+        rebuilder = ProjectionRebuilder(
+            url, self.name, self._classes, names, self._apply, context.clock, quarantine=self.quarantine
+        )
         return await rebuilder.resume(key, force=force)
 
     async def open(self, context: FrameworkContext) -> None:
@@ -151,10 +163,14 @@ class Projection:
                     f' keep `name="{taken.projection}"` and rebuild it, or use a new table'
                 )
         self._declared_at = min(row.declared_at for row in owners)
+
         projector = context.get(self._create_projector)
         context.add_task(projector.run)
         for cls in self._classes.values():
             context.get(Listeners).on_commit.setdefault(cls, []).append(lambda _: projector.wake())
+
+        if not self.quarantine:
+            context.on_drain(partial(context.get(Suspects).hand_over, work_prefix(self.name)))
 
     def _create_projector(self, context: FrameworkContext) -> Projector:
         return Projector(
@@ -164,6 +180,7 @@ class Projection:
             self._apply_live,
             context.clock,
             lambda: context.membership.is_leader(self.name),
+            quarantine=self.quarantine,
             guard=context.get(Suspects).guard,
         )
 

@@ -1,19 +1,21 @@
-"""Transactional updates of a CQRS read model and its event position, setting aside streams whose events fail.
+"""Transactional updates of a CQRS read model and its checkpoint, and the handling of events that fail.
 
-The read model and its position in the event store are committed together. An event that cannot be applied blocks only
-its own stream, which is quarantined. Quarantined streams are retried with exponential backoff, and whenever a replica
-starts, because a new version may contain a fix. A stream that keeps killing the process stays quarantined until the
-projection is rebuilt. See docs/patterns/cqrs.md.
+After a batch has failed, its events are applied separately to find the cause. By default the projection stops at that
+event, because later events may depend on its rows. With `quarantine`, only the event's own stream waits. Either way,
+the event is retried with backoff, and whenever a replica starts, because a new release may contain a fix. See
+docs/patterns/cqrs.md.
 """
 
-from collections.abc import Collection, Sequence
+import math
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from itertools import groupby
+from typing import TypeVar
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.db.errors import DATABASE_ERRORS, sqlstate, translate_errors
-from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError
+from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError, VersionConflictError
 from dockyard.eventsourcing.checkpoint import (
     LIVE_PREFIX,
     SELECT_STATE,
@@ -21,14 +23,40 @@ from dockyard.eventsourcing.checkpoint import (
     ProjectionHandler,
     QuarantineStats,
     project_next_events,
+    read_page,
     with_prefix,
 )
+from dockyard.eventsourcing.failed_events import (
+    DELETE_FAILURE,
+    MARK_ALL_DUE,
+    RECORD_FAILURE,
+    SELECT_DUE_STREAMS,
+    UnappliedEvent,
+    find_first_failure,
+)
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
+from dockyard.handlers.setbacks import LossReporter, Setbacks
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry.logs import get_logger
+
+T = TypeVar("T")
+
+# A failed event is retried without a limit. A stopped projection has only one, and everything waits for it.
+STOPPED_RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=10.0)
+QUARANTINE_RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=3600.0)
+# Maximum number of quarantined streams retried in one transaction.
+RETRY_BATCH_SIZE_MAX = 20
+# How often a transaction is repeated without a delay, after a version conflict or a handler's timeout.
+MAX_REPEATS = 10
+REASON_LENGTH_MAX = 500
+# The SQLSTATE classes that show a mismatch between the code and the database, which no single stream causes.
+SCHEMA_SQLSTATES = ("0A", "3F", "42")
+# Makes a deferred constraint fail in the savepoint of the events that violate it, and not at the commit.
+CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED"
+INSERT_CHECKPOINT = "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
 
 log = get_logger(__name__)
 
@@ -36,8 +64,8 @@ log = get_logger(__name__)
 class ProjectionUpdater:
     """An updater that applies batches of stored events to one read model and saves the position it has reached.
 
-    A failure delays one event stream or the whole read model, but no event is ever skipped. With a `guard`, the first
-    batch is applied stream by stream, because one of its streams may have killed the previous process.
+    A failure delays the whole read model, or with `quarantine` one stream, but no event is ever skipped. With a
+    `guard`, the first batch is applied separately, because one of its events may have killed the previous process.
     """
 
     def __init__(
@@ -48,64 +76,53 @@ class ProjectionUpdater:
         apply: ProjectionHandler,
         prefix: str = LIVE_PREFIX,
         *,
+        quarantine: bool,
         guard: AttemptGuard | None = None,
     ) -> None:
-        self._statement = partial(with_prefix, prefix=prefix)
         self._database = database
-        self._checkpoint = Checkpoint(name, stream_types, prefix)
-        self._stream_types = stream_types
         self._name = name
+        self._stream_types = stream_types
         self._apply = apply
+        self._prefix = prefix
+        self._stops = not quarantine
         self._guard = guard
+
+        self._statement = partial(with_prefix, prefix=prefix)
+        self._checkpoint = Checkpoint(name, stream_types, prefix, stops=self._stops)
+        self._loss_reporter = LossReporter(name)
         declare_failpoints(f"projection.before-commit:{name}", f"projection.after-commit:{name}")
+
         self._is_first_batch = True
-        # The errors of streams whose handler has ended its transaction, as a timeout does. The next one records them.
-        self._unrecorded: dict[str, Exception] = {}
-
-    async def _advance_in(self, connection: Connection, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
-        if self._is_first_batch:
-            await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
-            await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
-        page = await project_next_events(connection, self._checkpoint, apply)
-        return page, self._checkpoint.quarantine
-
-    async def _advance(self, apply: ProjectionHandler) -> tuple[EventPage, QuarantineStats]:
-        async with self._database.transaction(is_background=True) as connection:
-            page, quarantine = await self._advance_in(connection, apply)
-            if page.events:
-                failpoint(f"projection.before-commit:{self._name}")
-        if page.events:
-            failpoint(f"projection.after-commit:{self._name}")
-        # The errors from a retry of quarantined streams are left for the next retry.
-        for event in page.events:
-            self._unrecorded.pop(event.stream_id, None)
-        return page, quarantine
+        self._setbacks = Setbacks()
+        # The position at which this replica has last stopped the projection.
+        self._stopped_at: int | None = None
+        # By position, the errors that have ended their transaction, as a timeout does. The next one records them.
+        self._unrecorded: dict[int, Exception] = {}
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
-        """Apply the next batch of events to the read model, then retry the event streams that failed earlier, if due.
+        """Apply the next batch of events to the read model, then retry the quarantined streams that are due.
 
-        An error caused by one event sets its stream aside (quarantine) for a later retry. All other errors propagate.
+        An error that an event has caused is recorded for a later retry. All other errors propagate.
         """
-        is_per_stream = self._unrecorded or (self._is_first_batch and self._guard)
-        try:
-            page, quarantine = await self._advance(self._apply_per_stream if is_per_stream else self._apply)
-        except Exception as error:
-            if not _is_poison_event_error(error):
-                raise
-            log.info("projection batch failed; applying each stream separately", extra={"projection": self._name})
-            page, quarantine = await self._advance(self._apply_per_stream)
-        self._is_first_batch = False
-        if quarantine.is_due:
-            await self._retry_quarantined()
-        return page, quarantine
+        page = None if self._expects_failure() else await self._try_batch()
+        if page is None:
+            page = await self._commit_with_repeats(self._apply_separately)
+        if page.events:
+            failpoint(f"projection.after-commit:{self._name}")
+
+        stats = self._checkpoint.quarantine
+        if stats.is_due:
+            await self._commit_with_repeats(self._retry_quarantined)
+        return page, stats
 
     async def advance_within(self, connection: Connection) -> EventPage:
-        """Apply the next batch of events to the read model inside the caller's transaction.
+        """Apply the next batch of events inside the caller's transaction, after an earlier `advance`.
 
         The transaction must be allowed to wait for locks. Quarantined streams are not retried.
         """
-        page, _ = await self._advance_in(connection, self._apply_per_stream)
-        return page
+        if self._stops:
+            return await self._apply_or_stop(connection)
+        return await self._apply_or_quarantine(connection)
 
     async def load_state(self) -> tuple[EventPage, QuarantineStats]:
         """Return the read model's event position and statistics on its failed streams, without applying events.
@@ -117,32 +134,157 @@ class ProjectionUpdater:
         newest, position, *quarantine = rows.one()
         return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
 
-    async def _apply_per_stream(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
+    def _expects_failure(self) -> bool:
+        is_stopped = self._stops and self._checkpoint.quarantine.count > 0
+        may_follow_crash = self._is_first_batch and self._guard is not None
+        return is_stopped or may_follow_crash or bool(self._unrecorded) or self._setbacks.losses > 0
+
+    async def _try_batch(self) -> EventPage | None:
+        """Apply the next events together. Return None if they must be applied separately."""
+        try:
+            return await self._commit(self._apply_together)
+        except VersionConflictError as conflict:
+            self._setbacks.note_loss(conflict)
+        except Exception as error:
+            if not self._is_charged_to_event(error):
+                raise
+            log.info("projection batch failed; applying its events separately", extra={"projection": self._name})
+        return None
+
+    async def _commit(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+        async with self._database.transaction(is_background=True) as connection:
+            if self._is_first_batch:
+                await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
+                await self._checkpoint.lock(connection)  # Every transaction takes this lock before any other.
+                await connection.execute(self._statement(MARK_ALL_DUE), {"name": self._name})
+            if self._setbacks.losses:
+                await self._checkpoint.lock(connection)
+                await self._setbacks.prepare_repeat(connection, begin_by=math.inf)
+
+            result = await work(connection)
+
+        self._is_first_batch = False
+        self._setbacks = Setbacks()
+        self._unrecorded.clear()
+        return result
+
+    async def _commit_with_repeats(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+        for _ in range(MAX_REPEATS):
+            unrecorded_count = len(self._unrecorded)
+            try:
+                return await self._commit(work)
+            except VersionConflictError as conflict:
+                self._loss_reporter.report(conflict, self._setbacks.losses)
+            except Exception:
+                if len(self._unrecorded) == unrecorded_count:
+                    raise
+        return await self._commit(work)
+
+    async def _apply_together(self, connection: Connection) -> EventPage:
+        page = await project_next_events(connection, self._checkpoint, self._apply)
+        if page.events:
+            failpoint(f"projection.before-commit:{self._name}")
+        return page
+
+    async def _apply_separately(self, connection: Connection) -> EventPage:
+        page = await self.advance_within(connection)
+        if page.events:
+            failpoint(f"projection.before-commit:{self._name}")
+        return page
+
+    async def _apply_or_stop(self, connection: Connection) -> EventPage:
+        """Apply events one by one, and leave the checkpoint before the first that fails."""
+        position = await self._checkpoint.lock(connection)
+        earlier = await find_first_failure(connection, self._name, self._prefix)
+        if earlier is not None and not self._may_retry(earlier, position):
+            newest = await PostgresEventStore(connection).get_last_position()
+            return EventPage((), position, newest, newest)
+
+        page = await read_page(connection, position)
+        event, error = await self._apply_until_error(connection, page)
+        if event is not None:
+            page = _cut_before(page, event)
+        await self._checkpoint.move_to(connection, page)
+
+        if earlier is not None and earlier.position <= page.reached:
+            await self._delete_failure(connection, earlier.aggregate_id)
+            log.info("projection continues", extra={"projection": self._name, "position": earlier.position})
+            earlier = None
+
+        if event is not None and error is not None:
+            await self._record_failure(connection, event, error, earlier.attempts if earlier else 0)
+            self._stopped_at = event.position
+        return page
+
+    def _may_retry(self, failed: UnappliedEvent, position: int) -> bool:
+        if failed.position <= position:  # An earlier release has quarantined it, and `_retry_quarantined` comes first.
+            return False
+
+        # During a rollout, this replica may understand an event that another does not.
+        return failed.is_due or failed.position != self._stopped_at
+
+    async def _apply_until_error(
+        self, connection: Connection, page: EventPage
+    ) -> tuple[StoredEvent | None, Exception | None]:
+        """Return the first event that is not applied, if any, and its error unless it has only lost a conflict."""
+        events = [event for event in page.events if event.stream_type in self._stream_types]
+        for event in events:
+            try:
+                error = await self._try_events(connection, [event])
+            except VersionConflictError:
+                if event is events[0]:
+                    raise
+                return event, None  # The events before it commit, so that they need not win again.
+
+            if error is not None:
+                return event, error
+        return None, None
+
+    async def _apply_or_quarantine(self, connection: Connection) -> EventPage:
         """Apply events in their global order, and quarantine each stream from the point at which it fails."""
+        position = await self._checkpoint.lock(connection)
+        page = await read_page(connection, position)
+        events = await self._checkpoint.move_past(connection, page)
+
         failed: set[str] = set()
         for stream_id, consecutive in groupby(events, key=lambda event: event.stream_id):
-            if stream_id not in failed and not await self._apply_or_quarantine(connection, stream_id, [*consecutive]):
-                failed.add(stream_id)
+            if stream_id in failed:
+                continue
 
-    async def _retry_quarantined(self) -> None:
-        """Retry applying failed event streams to the read model, if due, and unblock those that succeed."""
-        async with self._database.transaction(is_background=True) as connection:
-            position = await self._checkpoint.lock(connection)
-            due = await connection.execute(
-                self._statement(SELECT_DUE), {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX}
-            )
-            for stream_id, from_position, attempts in due:
-                events = await self._load_stream(connection, stream_id)
-                unapplied = [event for event in events if from_position <= event.position <= position]
-                if not unapplied or await self._apply_or_quarantine(connection, stream_id, unapplied, attempts):
-                    await connection.execute(
-                        self._statement(RELEASE_STREAM), {"name": self._name, "stream_id": stream_id}
-                    )
-                    log.info(
-                        "projection released a quarantined stream",
-                        extra={"projection": self._name, "stream_id": stream_id},
-                    )
-        self._unrecorded.clear()
+            run = list(consecutive)
+            try:
+                error = await self._try_events(connection, run)
+            except VersionConflictError:
+                if run[0] is events[0]:
+                    raise
+                page = _cut_before(page, run[0])
+                await self._checkpoint.move_to(connection, page)
+                break
+
+            if error is not None:
+                await self._record_failure(connection, run[0], error, 0)
+                failed.add(stream_id)
+        return page
+
+    async def _retry_quarantined(self, connection: Connection) -> None:
+        """Retry the quarantined streams that are due, and release those that succeed."""
+        position = await self._checkpoint.lock(connection)
+        values = {"name": self._name, "position": position, "limit": RETRY_BATCH_SIZE_MAX}
+
+        for stream_id, from_position, attempts in await connection.execute(self._statement(SELECT_DUE_STREAMS), values):
+            events = await self._load_stream(connection, stream_id)
+            unapplied = [event for event in events if from_position <= event.position <= position]
+            error = await self._try_events(connection, unapplied) if unapplied else None
+            if error is not None:
+                await self._record_failure(connection, unapplied[0], error, attempts)
+                continue
+
+            await self._delete_failure(connection, stream_id)
+            extra = {"projection": self._name, "stream_id": stream_id}
+            if self._stops:
+                log.warning("projection applied a quarantined stream out of order; rebuild it", extra=extra)
+            else:
+                log.info("projection released a quarantined stream", extra=extra)
 
     async def _load_stream(self, connection: Connection, stream_id: str) -> Sequence[StoredEvent]:
         """Load the events with this stream id, of every stream type that the projection reads, in global order."""
@@ -151,71 +293,71 @@ class ProjectionUpdater:
             events += (await PostgresEventStore(connection).load(stream_type, [stream_id])).get(stream_id, ())
         return sorted(events, key=lambda event: event.position)
 
-    async def _apply_or_quarantine(
-        self, connection: Connection, stream_id: str, events: Sequence[StoredEvent], failures: int = 0
-    ) -> bool:
-        """Apply one event stream's events to the read model; on failure, set the stream aside and return False."""
-        error = self._unrecorded.get(stream_id) or await self._try_stream(connection, stream_id, events)
-        if error is not None:
-            extra = {"projection": self._name, "stream_id": stream_id}
-            log.error("projection quarantined a stream", extra=extra, exc_info=error)
-            reason = to_safe_text(describe_exception(error), REASON_LENGTH_MAX)
-            params = {"stream_id": stream_id, "reason": reason, "from_position": events[0].position}
-            values = {**params, "name": self._name, "delay_seconds": RETRY.delay_seconds(failures + 2)}
-            await connection.execute(self._statement(QUARANTINE_STREAM), values)
-        return error is None
+    async def _try_events(self, connection: Connection, events: Sequence[StoredEvent]) -> Exception | None:
+        """Apply events of one stream, and return the error if they have caused one."""
+        position = events[0].position
+        if position in self._unrecorded:
+            return self._unrecorded[position]
 
-    async def _try_stream(
-        self, connection: Connection, stream_id: str, events: Sequence[StoredEvent]
-    ) -> Exception | None:
-        """Apply one stream's events in a savepoint, and return the error if they have caused one."""
-        work = f"projection {self._name}, stream {stream_id}, position {events[0].position}"
+        try:
+            await self._apply_in_savepoint(connection, events)
+        except Exception as error:
+            if not self._is_charged_to_event(error):
+                raise
+            if connection.is_closed:
+                self._unrecorded[position] = error
+                raise
+            return error
+        return None
+
+    async def _apply_in_savepoint(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
+        work = f"{work_prefix(self._name)}stream {events[0].stream_id}, position {events[0].position}"
         try:
             with translate_errors(self._database.name):
                 async with (self._guard or UNGUARDED)(work), connection.savepoint():
                     await self._apply(connection, events)
                     await connection.run(CHECK_CONSTRAINTS)
-        except Exception as error:
-            if not _is_poison_event_error(error):
-                raise
-            if connection.is_closed:
-                self._unrecorded[stream_id] = error
-                raise
-            return error
-        return None
+        except VersionConflictError as conflict:
+            self._setbacks.note_loss(conflict)
+            raise
+
+    def _is_charged_to_event(self, error: Exception) -> bool:
+        """Return whether an error counts as an event's failure. Outages and lock timeouts never do."""
+        if isinstance(error, DATABASE_ERRORS):
+            # A schema mismatch would quarantine every stream.
+            return self._stops or not sqlstate(error).startswith(SCHEMA_SQLSTATES)
+        return isinstance(error, HandlerTimeoutError) or not isinstance(error, UnavailableError | InDoubtError)
+
+    async def _record_failure(
+        self, connection: Connection, event: StoredEvent, error: Exception, earlier_attempts: int
+    ) -> None:
+        message = "projection stopped at an event" if self._stops else "projection quarantined a stream"
+        extra = {"projection": self._name, "stream_id": event.stream_id, "position": event.position, "type": event.type}
+        log.error(message, extra=extra, exc_info=error)
+
+        reason = to_safe_text(describe_exception(error), REASON_LENGTH_MAX)
+        if event.position in self._unrecorded and not isinstance(error, HandlerTimeoutError):
+            reason = type(error).__name__  # Its text may quote data that has been erased since its transaction.
+
+        retry = STOPPED_RETRY if self._stops else QUARANTINE_RETRY
+        values = {
+            "name": self._name,
+            "stream_id": event.stream_id,
+            "reason": reason,
+            "from_position": event.position,
+            "delay_seconds": retry.delay_seconds(earlier_attempts + 2),
+        }
+        await connection.execute(self._statement(RECORD_FAILURE), values)
+
+    async def _delete_failure(self, connection: Connection, stream_id: str) -> None:
+        await connection.execute(self._statement(DELETE_FAILURE), {"name": self._name, "stream_id": stream_id})
 
 
-# A quarantined stream is retried without a limit.
-RETRY = RetryPolicy(first_delay_seconds=1.0, delay_seconds_max=3600.0)
-# Maximum number of quarantined streams retried in one transaction.
-RETRY_BATCH_SIZE_MAX = 20
-REASON_LENGTH_MAX = 500
-# The SQLSTATE classes that show a mismatch between the code and the database, which no single event causes.
-SCHEMA_SQLSTATES = ("0A", "3F", "42")
-# Makes a deferred constraint fail in the savepoint of the stream that violates it, and not at the commit.
-CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED"
-
-# In these statements, `{prefix}` selects the live checkpoint and quarantine, or a rebuild's copies of them.
-INSERT_CHECKPOINT = "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
-QUARANTINE_STREAM = """
-    INSERT INTO {prefix}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
-    VALUES (:name, :stream_id, :reason, :from_position, now() + make_interval(secs => :delay_seconds))
-    ON CONFLICT (projection, stream_id) DO UPDATE
-       SET reason = excluded.reason, attempts = earlier.attempts + 1, retry_at = excluded.retry_at
-"""
-SELECT_DUE = """
-    SELECT stream_id, from_position, attempts FROM {prefix}quarantined_streams
-     WHERE projection = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit
-"""
-MARK_ALL_DUE = "UPDATE {prefix}quarantined_streams SET retry_at = now() WHERE projection = :name"
-RELEASE_STREAM = "DELETE FROM {prefix}quarantined_streams WHERE projection = :name AND stream_id = :stream_id"
+def work_prefix(projection: str) -> str:
+    """Return the beginning of the names under which a projection's attempts are guarded."""
+    return f"projection {projection}, "
 
 
-def _is_poison_event_error(error: Exception) -> bool:
-    """Return whether an error in updating a read model may be due to one event: invalid data or a handler bug.
-
-    Database outages, lock timeouts and schema mismatches do not count.
-    """
-    if isinstance(error, DATABASE_ERRORS):
-        return not sqlstate(error).startswith(SCHEMA_SQLSTATES)
-    return isinstance(error, HandlerTimeoutError) or not isinstance(error, UnavailableError | InDoubtError)
+def _cut_before(page: EventPage, first_omitted: StoredEvent) -> EventPage:
+    events = [event for event in page.events if event.position < first_omitted.position]
+    return EventPage(events, first_omitted.position - 1, page.settled, page.newest)

@@ -22,7 +22,7 @@ from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
 
-# The poll interval while events are pending (an uncommitted writer or a quarantined stream), and the interval while the
+# The poll interval while events are pending (an uncommitted writer or a failed event), and the interval while the
 # projector is idle or another replica updates the read model.
 POLL_INTERVAL_SECONDS = 0.25
 IDLE_POLL_INTERVAL_SECONDS = 2.0
@@ -92,6 +92,7 @@ class Projector:
         clock: Clock,
         is_leader: Callable[[], bool] = lambda: True,
         *,
+        quarantine: bool = False,
         guard: AttemptGuard | None = None,
     ) -> None:
         self._database = database
@@ -103,7 +104,11 @@ class Projector:
         # Number of requests that are waiting in `wait_for`.
         self._waiter_count = 0
         self._position_changed = asyncio.Condition()
-        self._updater = ProjectionUpdater(database, name, stream_types, _with_tracing(name, apply), guard=guard)
+
+        traced = _with_tracing(name, apply)
+        self._updater = ProjectionUpdater(database, name, stream_types, traced, quarantine=quarantine, guard=guard)
+        self._failure_component = f"quarantined streams of {name}" if quarantine else f"stopped projection {name}"
+
         self._is_idle = False
         self._lag = LagTracker(clock.monotonic())
         self.position = START_POSITION
@@ -151,14 +156,16 @@ class Projector:
         A replica that is not the leader and has no waiting request only loads the read model's position, if another
         replica has advanced it. Either way, the lag is reported and requests that wait for a position are notified.
 
-        An error caused by one event sets that event's stream aside for a later retry. All other errors propagate.
+        An error caused by one event is recorded for a later retry. All other errors propagate.
         """
         started_at = self._clock.monotonic()
         state = await self._load_state_if_idle() or await self._load_state_if_advanced()
         page, quarantine = state or await self._updater.advance()
-        metrics.PARKED_ITEMS.labels(f"quarantined streams of {self._name}").set(quarantine.count)
-        lag_registry.report_lag(f"quarantined streams of {self._name}", quarantine.oldest_age_seconds, self._clock)
+
+        metrics.PARKED_ITEMS.labels(self._failure_component).set(quarantine.count)
+        lag_registry.report_lag(self._failure_component, quarantine.oldest_age_seconds, self._clock)
         self._lag.record(started_at, page)
+
         self._is_idle = _is_up_to_date(page, quarantine) and not self._wakeup.is_set()
         async with self._position_changed:
             self.position = page.reached

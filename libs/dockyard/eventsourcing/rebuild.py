@@ -34,6 +34,7 @@ from dockyard.db.connection import Connection, Row
 from dockyard.db.database import Database
 from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.checkpoint import LIVE_PREFIX, ProjectionHandler, with_prefix
+from dockyard.eventsourcing.failed_events import find_first_failure
 from dockyard.eventsourcing.projection_updater import ProjectionUpdater
 from dockyard.eventsourcing.store import StoredEvent
 from dockyard.eventsourcing.table_uses import count_other_uses, describe_other_write
@@ -108,7 +109,8 @@ DELETE_QUARANTINE = text("DELETE FROM dockyard.quarantined_streams WHERE project
 COPY_QUARANTINE = "INSERT INTO dockyard.quarantined_streams SELECT * FROM {prefix}quarantined_streams"
 SELECT_PROGRESS = """
     SELECT coalesce(max(sequence), 0), coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0),
-           (SELECT count(*) FROM {prefix}quarantined_streams WHERE projection = :view)
+           (SELECT count(*) FROM {prefix}quarantined_streams JOIN {prefix}projections ON name = projection
+             WHERE projection = :view AND from_position <= sequence)
       FROM {prefix}projections WHERE name = :view
 """
 SELECT_LIVE_PROGRESS = with_prefix(SELECT_PROGRESS, LIVE_PREFIX)
@@ -132,7 +134,7 @@ class RebuildProgress:
 
 
 class _RebuildRefusedError(UnavailableError):
-    """An error for a rebuild whose copies must not go live. As an `UnavailableError`, it quarantines no stream."""
+    """An error for a rebuild whose copies must not go live. As an `UnavailableError`, it is charged to no event."""
 
     def __init__(self, conflict: ConflictError) -> None:
         super().__init__(conflict.message)
@@ -154,17 +156,21 @@ class ProjectionRebuilder:
         tables: Sequence[str],
         apply: ProjectionHandler,
         clock: Clock,
+        *,
+        quarantine: bool,
     ) -> None:
         self._url = url
         self._schema = SCHEMA_PREFIX + projection
         self._prefix = f"{self._schema}.dockyard_"
         self._stream_types = stream_types
         self._table_names = tables
+
         # The rows of `LOCATE_TABLES`, which are read at the start of each request.
         self._tables: list[Row] = []
         self._projection = projection
         self._apply = apply
         self._clock = clock
+        self._quarantine = quarantine
 
     async def resume(self, key: str, *, force: bool) -> RebuildProgress:
         """Start or continue the read model rebuild identified by an idempotency key, and return its progress.
@@ -289,14 +295,23 @@ class ProjectionRebuilder:
 
     async def _build(self, database: Database, attempt_id: str, force: bool) -> bool:
         """Replay events into the new read model for a limited time, and return whether it has gone live."""
-        updater = ProjectionUpdater(database, self._projection, self._stream_types, self._apply_to_copies, self._prefix)
-        if not await self._catch_up(updater):
+        updater = ProjectionUpdater(
+            database,
+            self._projection,
+            self._stream_types,
+            self._apply_to_copies,
+            self._prefix,
+            quarantine=self._quarantine,
+        )
+        if not await self._catch_up(database, updater):
             return False
+
         async with database.read() as connection:
             # Without statistics, the first queries would be planned for an empty table.
             await self._run_step(connection, "analyze", attempt_id)
-        if not await self._catch_up(updater):
+        if not await self._catch_up(database, updater):
             return False
+
         try:
             async with database.transaction() as connection:
                 is_done = await self._swap_tables(connection, updater, attempt_id, force)
@@ -306,15 +321,30 @@ class ProjectionRebuilder:
         failpoint(AFTER_SWAP)
         return is_done
 
-    async def _catch_up(self, updater: ProjectionUpdater) -> bool:
+    async def _catch_up(self, database: Database, updater: ProjectionUpdater) -> bool:
         """Replay events into the read model being rebuilt, and return whether it caught up within about a second."""
         deadline = self._clock.monotonic() + TIME_SLICE_SECONDS
         while self._clock.monotonic() < deadline:
             page, _ = await updater.advance()
             failpoint(AFTER_BATCH)
+
+            async with database.read() as connection:
+                await self._refuse_if_stopped(connection)
             if page.reached >= page.settled:
                 return True
         return False
+
+    async def _refuse_if_stopped(self, connection: Connection) -> None:
+        """Discard a rebuild that has stopped at an event. If it waited for a fix, every erasure would wait for it."""
+        if self._quarantine:
+            return
+
+        if failed := await find_first_failure(connection, self._projection, self._prefix):
+            message = (
+                f"the rebuild of {self._projection} was discarded, because its handler fails on {failed.type} of"
+                f" {failed.aggregate_id} at position {failed.position} ({failed.error}): correct the handler"
+            )
+            raise _RebuildRefusedError(ConflictError(message, code="rebuild-incomplete"))
 
     async def _swap_tables(
         self, connection: Connection, updater: ProjectionUpdater, attempt_id: str, force: bool
@@ -329,6 +359,8 @@ class ProjectionRebuilder:
         """
         await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
         await updater.advance_within(connection)
+        await self._refuse_if_stopped(connection)
+
         loss = await self._find_loss(connection)
         if not await connection.count(with_prefix(COPY_CHECKPOINT, self._prefix)):
             return False
@@ -338,6 +370,7 @@ class ProjectionRebuilder:
                 " `--force` to replace the read model anyway"
             )
             raise _RebuildRefusedError(ConflictError(message, code="rebuild-incomplete"))
+
         await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
         await connection.execute(with_prefix(COPY_QUARANTINE, self._prefix))
         await self._run_step(connection, "swap", attempt_id)

@@ -39,7 +39,7 @@ from dockyard.errors import (
     check_timeout,
 )
 from dockyard.handlers.invocations import InvocationRefusedError
-from dockyard.handlers.setbacks import Setbacks
+from dockyard.handlers.setbacks import LossReporter, Setbacks
 from dockyard.handlers.watchdog import IDLED_OUT
 from dockyard.process import progress
 from dockyard.request.metadata import RequestMetadata, current_request
@@ -63,9 +63,6 @@ REQUEUE_SECONDS_MIN = 0.1
 # How often a transaction is repeated after a version conflict, and the delays between those repeats.
 CONFLICT_REPEATS_MAX = 20
 CONFLICT_BACKOFF = tenacity.wait_random_exponential(multiplier=0.005, max=0.25)
-# An invocation that has lost this often is reported, at most once in the interval for each handler.
-LOSSES_BEFORE_WARNING = 8
-WARNING_INTERVAL_SECONDS = 60.0
 # For how many failed invocations a handler keeps the setbacks until their next attempt.
 MAX_KEPT_SETBACKS = 1024
 
@@ -216,7 +213,7 @@ class Executor(Generic[ItemT, OutcomeT]):
 
         self._tasks: set[asyncio.Task[OutcomeT]] = set()
         self._kept_setbacks: dict[Hashable, Setbacks] = {}
-        self._warned_at = -math.inf
+        self._loss_reporter = LossReporter(name)
         self._is_draining = False
 
         self._group_timing = GroupTiming(context.settings.timeouts.group_commit_seconds)
@@ -353,15 +350,7 @@ class Executor(Generic[ItemT, OutcomeT]):
     def _queue_loser(self, ticket: _Ticket[ItemT], conflict: VersionConflictError) -> None:
         ticket.setbacks.note_loss(conflict)
         self._queue(ticket)
-
-        losses = ticket.setbacks.losses
-        if losses >= LOSSES_BEFORE_WARNING and MONOTONIC() - self._warned_at >= WARNING_INTERVAL_SECONDS:
-            self._warned_at = MONOTONIC()
-            log.warning(
-                "handler keeps losing version conflicts; read its rows with `with_for_update`,"
-                " or divide its work into shorter transactions",
-                extra={"handler": self._name, "losses": losses, "error": conflict.message},
-            )
+        self._loss_reporter.report(conflict, ticket.setbacks.losses)
 
     async def _run_first_attempt(self, ticket: _Ticket[ItemT]) -> OutcomeT:
         async with self._first_attempts, self._shares.job_first_attempts if self._is_job else nullcontext():

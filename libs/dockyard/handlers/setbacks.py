@@ -8,6 +8,7 @@
 """
 
 import asyncio
+import math
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -17,6 +18,7 @@ from sqlalchemy.exc import DataError, ProgrammingError
 from dockyard.batching.batcher import MONOTONIC
 from dockyard.db.connection import Connection
 from dockyard.errors import VersionConflictError
+from dockyard.telemetry.logs import get_logger
 
 # Locking a row first changes the order of the handler's locks, and can deadlock. So the first repeats do not.
 LOSSES_BEFORE_LOCKING = 3
@@ -27,6 +29,11 @@ MAX_IDENTICAL_CONFLICTS = 8
 MAX_REPEAT_WAIT_SECONDS = 1.0
 REPEAT_POLL_SECONDS = 0.01
 TRY_LOCK_REPEATS = text("SELECT pg_try_advisory_xact_lock(hashtext('repeats'), hashtext(:row))")
+# An invocation that has lost this often is reported, at most once in the interval for each handler.
+LOSSES_BEFORE_WARNING = 8
+WARNING_INTERVAL_SECONDS = 60.0
+
+log = get_logger(__name__)
 
 
 @dataclass(slots=True)
@@ -76,6 +83,24 @@ class Setbacks:
                 async with connection.savepoint():
                     for row in sorted(self._lock_queries):
                         await connection.session.execute(self._lock_queries[row])
+
+
+class LossReporter:
+    """The source of one handler's warnings that it keeps losing version conflicts."""
+
+    def __init__(self, handler: str) -> None:
+        self._handler = handler
+        self._warned_at = -math.inf
+
+    def report(self, conflict: VersionConflictError, losses: int) -> None:
+        """Log the remedy if an invocation has lost often, unless that was done recently."""
+        if losses >= LOSSES_BEFORE_WARNING and MONOTONIC() - self._warned_at >= WARNING_INTERVAL_SECONDS:
+            self._warned_at = MONOTONIC()
+            log.warning(
+                "handler keeps losing version conflicts; read its rows with `with_for_update`,"
+                " or divide its work into shorter transactions",
+                extra={"handler": self._handler, "losses": losses, "error": conflict.message},
+            )
 
 
 async def wait_for_other_repeats(connection: Connection, row: str, begin_by: float) -> None:

@@ -103,7 +103,8 @@ CLAIM = text(
       FROM picked, wanted
      WHERE jobs.id = ANY(ARRAY(SELECT id FROM picked)) AND (jobs.id, jobs.kind) = (picked.id, wanted.kind)
     RETURNING is_free, attributes::text, jobs.id, attempt, jobs.kind, key, data, traceparent,
-              level, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0)
+              level, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0),
+              extract(epoch FROM now() - added_at)::float8
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("kinds"),

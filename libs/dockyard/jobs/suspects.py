@@ -52,6 +52,9 @@ BEGIN_AGAIN = text(
     """
 ).bindparams(*text_arrays("works"), *integer_arrays("levels"))
 END = text("DELETE FROM dockyard.interruptions WHERE work = ANY(:works)").bindparams(*text_arrays("works"))
+ALLOW_ONE_MORE = text(
+    "UPDATE dockyard.interruptions SET count = :parked - 1 WHERE count >= :parked AND starts_with(work, :prefix)"
+)
 
 # Wraps one attempt of the work with the given name.
 AttemptGuard = Callable[[str], AbstractAsyncContextManager[object]]
@@ -80,6 +83,8 @@ class Suspects:
         self._later_attempts = Batcher("later attempts", self._begin_again, queue_size_max=QUEUE_SIZE_MAX)
         self._ended: set[str] = set()
         self._has_ended = asyncio.Event()
+        self._handed_over: tuple[str, ...] = ()
+
         context.add_task(partial(retry_forever, self._store_when_ended, context.clock, "ending attempts", {}))
         context.on_drain(self._drain)
 
@@ -92,6 +97,9 @@ class Suspects:
             UnavailableError: If the attempt could not be recorded.
         """
         level = await self._first_attempts.submit(work)
+        if level and work.startswith(self._handed_over):
+            raise UnavailableError(f"this replica is stopping, and leaves {work} to the next one")
+
         async with self.turn(work, level):
             if level:
                 await self._later_attempts.submit((work, level))
@@ -117,6 +125,15 @@ class Suspects:
             if share:
                 self.room += share
                 self._has_more_room.set()
+
+    async def hand_over(self, prefix: str) -> None:
+        """Allow other processes one more attempt of the parked work whose name starts with `prefix`.
+
+        Call it at an orderly shutdown, which may be part of a release with a fix. A crash thus never leads to another.
+        """
+        self._handed_over += (prefix,)
+        with suppress(UnavailableError, InDoubtError):
+            await self._database.execute_write(ALLOW_ONE_MORE, {"prefix": prefix, "parked": PARKED_LEVEL})
 
     async def _begin_first(self, works: Sequence[str]) -> list[int]:
         await self._store_ended()

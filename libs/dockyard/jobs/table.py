@@ -90,7 +90,7 @@ REPLACE = text(
     ON CONFLICT (kind, key) WHERE due_at IS NOT NULL DO UPDATE
        SET id = excluded.id, scheduled_at = excluded.due_at, due_at = excluded.due_at, data = excluded.data,
            traceparent = excluded.traceparent, open_attempts = 0, failures = 0, failing_since = NULL, error = '',
-           parked = false
+           parked = false, added_at = excluded.added_at
     """
 ).bindparams(
     *text_arrays("kinds", "keys", "traceparents"),
@@ -122,6 +122,7 @@ class Job:
         level: The level of suspicion, which rises with each attempt in a row that began and never ended.
         failures: The failed attempts that have counted.
         failing_seconds: The time since the first failed attempt.
+        age_seconds: The time from the job's creation to this claim.
         claimed_at: A monotonic time before the claim, from which its lease can be measured.
     """
 
@@ -134,6 +135,7 @@ class Job:
     level: int
     failures: int
     failing_seconds: float
+    age_seconds: float
     attributes: Mapping[str, Any] = field(kw_only=True)
     claimed_at: float = field(kw_only=True)
 

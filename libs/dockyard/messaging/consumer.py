@@ -84,6 +84,7 @@ class Consumer:
         apply: The handler. It runs inside the transaction that advances the offsets.
         clock: The clock for intervals and backoff.
         accepts: A filter. Events for which it returns False are skipped.
+        list_replaced: Returns the types of the events with the same key that an event replaces in the retry queue.
         is_grouped: If true, the events of one read share a transaction. Otherwise each has its own.
         external: The external subscribers. Their events are queued with the offsets, even if the handler fails.
     """
@@ -98,6 +99,7 @@ class Consumer:
         clock: Clock,
         *,
         accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
+        list_replaced: Callable[[DeliveredEvent], Sequence[str]] = lambda _: (),
         is_grouped: bool = True,
         external: Sequence[ExternalSubscriber] = (),
     ) -> None:
@@ -113,10 +115,12 @@ class Consumer:
         self._apply = apply
         self._clock = clock
         self._accepts = accepts
+        self._list_replaced = list_replaced
         self._inbox = partial(context.safeguards.get(Inbox), group=group)
         self._external = external
         self._retry_queue = RetryQueue(context, group, self._run_handler, is_grouped=is_grouped)
         self._is_grouped = is_grouped
+
         # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
         self._read_offsets: dict[str, int] | None = None
         # The group's offsets when they were last loaded from the database.
@@ -305,7 +309,9 @@ class Consumer:
     async def _defer(
         self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent], error: str, interruptions: int = 0
     ) -> None:
-        await self._retry_queue.add(unit.connection, deliveries, error, interruptions=interruptions)
+        obsolete = [(delivery.subject, name) for delivery in deliveries for name in self._list_replaced(delivery)]
+        async with self._retry_queue.replacing(unit, obsolete):
+            await self._retry_queue.add(unit.connection, deliveries, error, interruptions=interruptions)
         unit.after_commit(self._retry_queue.wake)
 
     async def _run_handler(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:

@@ -1,5 +1,7 @@
 """Event envelopes in CloudEvents 1.0 binary mode: context attributes alongside a serialized payload."""
 
+import asyncio
+import math
 from datetime import datetime
 
 import msgspec
@@ -16,7 +18,8 @@ class OutgoingEvent(msgspec.Struct, frozen=True):
     """An event that a service adds to its outbox for publication to the message broker.
 
     `subject` is the ordering key: events with the same subject are delivered in order. `type` is the name of the event
-    type that is serialized in `data`.
+    type that is serialized in `data`. `ttl_ms` is the time to live, which starts when the event reaches the broker.
+    0 means that the event never expires.
     """
 
     id: str
@@ -27,6 +30,7 @@ class OutgoingEvent(msgspec.Struct, frozen=True):
     time: datetime
     traceparent: str
     data: bytes
+    ttl_ms: int = 0
 
 
 class DeliveredEvent(msgspec.Struct, frozen=True):
@@ -35,7 +39,8 @@ class DeliveredEvent(msgspec.Struct, frozen=True):
     Attributes:
         stream: The stream that carried the event.
         number: The event's position in the stream, counted from 1 without gaps.
-        age_seconds: Time the event has spent at the broker, by the broker's clock. 0 if unknown.
+        ttl_ms: The time to live that the publisher has set, or 0. Only a choreography's forward events have one.
+        expires_at: The event loop's time at which the time to live ends.
         span: The consumer's span while the event is processed.
     """
 
@@ -49,8 +54,23 @@ class DeliveredEvent(msgspec.Struct, frozen=True):
     data: bytes
     stream: str
     number: int
-    age_seconds: float = 0.0
+    ttl_ms: int = 0
+    expires_at: float = math.inf
     span: Span = INVALID_SPAN
+
+    @property
+    def publisher(self) -> str:
+        """The name of the service that has published the event."""
+        return self.source.rpartition("/")[2]
+
+    @property
+    def remaining_seconds(self) -> float:
+        """The time from now until the event expires. It is negative afterwards."""
+        return self.expires_at - asyncio.get_running_loop().time()
+
+    def expire_in(self, seconds: float) -> "DeliveredEvent":
+        """Return a copy that expires this long from now."""
+        return msgspec.structs.replace(self, expires_at=asyncio.get_running_loop().time() + seconds)
 
 
 def check_key(key: str, owner: str) -> None:

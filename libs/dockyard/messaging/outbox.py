@@ -10,7 +10,7 @@ from sqlalchemy import text
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.batch_sql import bytea_arrays, text_arrays, timestamp_arrays
+from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, text_arrays, timestamp_arrays
 from dockyard.messaging.event_envelopes import OutgoingEvent, check_key
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
@@ -34,14 +34,17 @@ class Publisher:
         self._topics: Collection[Topic] = ()
         self._relay: OutboxRelay | None = None
 
-    def add(self, unit: UnitOfWork, topic: Topic, event: object, key: str, traceparent: str, *, lazy: bool) -> None:
-        """Buffer an event for the unit's outbox insert. See `Transaction.publish`."""
+    def add(
+        self, unit: UnitOfWork, topic: Topic, event: object, key: str, traceparent: str, *, lazy: bool, ttl_ms: int = 0
+    ) -> None:
+        """Buffer an event for the unit's outbox insert. See `Transaction.publish` and `OutgoingEvent`."""
         context = self._context
         if topic not in self._topics:
             raise ValueError(
                 f"service {context.name!r} cannot publish to topic {topic.name!r}; "
                 "declare it with `service.publishes(topic)`"
             )
+
         data = encode_event(topic, event, key)
         topic.check_publisher(context.name, type(event))
         envelope = OutgoingEvent(
@@ -53,7 +56,9 @@ class Publisher:
             time=context.clock.now(),
             traceparent=traceparent,
             data=data,
+            ttl_ms=ttl_ms,
         )
+
         # Nothing is sent here. The event becomes a row that commits or rolls back with the handler's other writes.
         unit.defer(_insert_events, envelope)
         if self._relay is not None:
@@ -82,16 +87,18 @@ class Publisher:
 # Inserts the events in the given order, which is the order in which they are published.
 INSERT_EVENTS = text(
     """
-    INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
-    SELECT stream, event_id, topic, type, source, subject, time, traceparent, data
-      FROM unnest(:streams, :event_ids, :topics, :types, :sources, :subjects, :times, :traceparents, :data)
-           WITH ORDINALITY AS new (stream, event_id, topic, type, source, subject, time, traceparent, data, place)
+    INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms)
+    SELECT stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms
+      FROM unnest(:streams, :event_ids, :topics, :types, :sources, :subjects, :times, :traceparents, :data, :ttls)
+           WITH ORDINALITY
+           AS new (stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms, place)
      ORDER BY place
     """
 ).bindparams(
     *text_arrays("streams", "event_ids", "topics", "types", "sources", "subjects", "traceparents"),
     *timestamp_arrays("times"),
     *bytea_arrays("data"),
+    *bigint_arrays("ttls"),
 )
 
 
@@ -111,6 +118,7 @@ def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[o
         "times": [event.time for event in events],
         "traceparents": [event.traceparent for event in events],
         "data": [event.data for event in events],
+        "ttls": [event.ttl_ms for event in events],
     }
 
 

@@ -63,11 +63,11 @@ if redis.call('TYPE', KEYS[1]).ok == 'stream' then
     end
 end
 if ends ~= tonumber(ARGV[1]) then return ends end
-for at = 2, #ARGV, 7 do
+for at = 2, #ARGV, 8 do
     ends = ends + 1
     redis.call('XADD', KEYS[1], string.format('%.0f-0', ends), 'specversion', '1.0', 'id', ARGV[at],
                'type', ARGV[at + 1], 'source', ARGV[at + 2], 'subject', ARGV[at + 3], 'time', ARGV[at + 4],
-               'traceparent', ARGV[at + 5], 'data', ARGV[at + 6], 'added', now)
+               'traceparent', ARGV[at + 5], 'data', ARGV[at + 6], 'ttl', ARGV[at + 7], 'added', now)
 end
 return ends
 """
@@ -263,12 +263,15 @@ class RedisStreamsBroker:
         # BLOCK 0 would wait forever, and Redis expires short waits late (at its `hz` rate). So a zero timeout does not
         # block at all.
         block_ms = int(min(timeout_seconds, BLOCK_SECONDS_MAX) * 1000) or None
-        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
-            pipeline.xread(last_ids, count=count, block=block_ms)
-            # Redis runs a connection's commands in order, so this is the time at which the read returned.
-            pipeline.time()
-            response, (seconds_now, micros) = await pipeline.execute()
-        return _parse_deliveries(response, self._stream_prefix, seconds_now * 1000 + micros // 1000)
+
+        async with self._translate_errors():
+            response = await self._redis.xread(last_ids, count=count, block=block_ms)
+            entries = _list_entries(response, self._stream_prefix)
+            # Ask for the time separately: the response may have waited in the socket of a paused process.
+            has_ttl = any(_to_number(fields.get(b"ttl")) for _, _, fields in entries)
+            now_ms = await self._read_time_ms() if has_ttl else 0
+
+        return [_parse_delivery(stream, number, fields, now_ms) for stream, number, fields in entries]
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
         """Store a consumer group's offsets in Redis, and return up to where each stream may have been deleted.
@@ -295,6 +298,10 @@ class RedisStreamsBroker:
         """Return those of `streams` that have been neither confirmed nor reset since the group's newest request."""
         infos = await self.describe_streams({stream: [group] for stream in streams})
         return {stream for stream in streams if stream not in infos or infos[stream].verification_requests}
+
+    async def _read_time_ms(self) -> int:
+        seconds, microseconds = await self._redis.time()
+        return int(seconds * 1000 + microseconds // 1000)
 
     def _group_key(self, group: str, stream: str, name: str) -> str:
         return f"{self._group_prefix}{group}:{stream}:{name}"
@@ -393,11 +400,11 @@ def _to_stream_info(
 def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
     """Return an event's fields in the argument order of the Lua script `PUBLISH_SCRIPT`."""
     time = event.time.isoformat()
-    return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data)
+    return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data, str(event.ttl_ms))
 
 
-def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[DeliveredEvent]:
-    """Convert a Redis XREAD response to the list of events that a consumer receives.
+def _list_entries(response: Any, prefix: str) -> list[tuple[str, int, Mapping[bytes, bytes]]]:
+    """Return the stream, the number and the fields of each entry in a Redis XREAD response.
 
     redis-py returns a list of pairs with RESP2. With RESP3 it returns a mapping, and wraps each stream's entries in a
     further list.
@@ -405,7 +412,7 @@ def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[Delivered
     streams = [(key, entries) for key, (entries,) in response.items()] if isinstance(response, dict) else response
     named_streams = ((_decode(key).removeprefix(prefix), entries) for key, entries in streams)
     return [
-        _parse_delivery(stream, _entry_number(entry_id), fields, now_ms)
+        (stream, _entry_number(entry_id), fields)
         for stream, entries in named_streams
         for entry_id, fields in entries
         if fields
@@ -430,8 +437,14 @@ def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now
         _decode_attribute(stream, number, name, fields) for name in _ATTRIBUTES
     ]
     data = fields.get(b"data", b"")
-    added_ms = _to_number(fields.get(b"added"))
-    age_seconds = max(now_ms - added_ms, 0) / 1000 if added_ms else 0.0
-    return DeliveredEvent(
-        event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, age_seconds
+    ttl_ms = _to_number(fields.get(b"ttl"))
+    delivery = DeliveredEvent(
+        event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, ttl_ms
     )
+    if not ttl_ms:
+        return delivery
+
+    # Both times are the broker's, so the clocks of the publisher and the consumer may be wrong.
+    added_ms = _to_number(fields.get(b"added")) or now_ms
+    age_ms = max(now_ms - added_ms, 0)
+    return delivery.expire_in((ttl_ms - age_ms) / 1000)

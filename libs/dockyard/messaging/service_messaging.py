@@ -77,6 +77,7 @@ class ServiceMessaging:
         context.get(JobQueue)  # Even without topics, it parks the messages of removed subscribers.
         if not (self.published or self.subscriptions):
             return
+
         read = {
             stream: [topic.consumer_group(self._service)]
             for topic in self.subscriptions
@@ -87,6 +88,7 @@ class ServiceMessaging:
         context.get(Publisher).start(self.published, broker)
         if broker is None:
             return
+
         for topic, subscriptions in self.subscriptions.items():
             dispatcher = EventDispatcher(topic, subscriptions)
             external = [
@@ -100,10 +102,12 @@ class ServiceMessaging:
                 dispatcher.apply,
                 context.clock,
                 accepts=dispatcher.accepts,
+                list_replaced=dispatcher.list_replaced,
                 is_grouped=_is_grouped(topic, subscriptions),
                 external=external,
             )
             context.add_task(consumer.run)
+
         queues = {KIND_PREFIX + topic.consumer_group(self._service): topic for topic in self.subscriptions}
         queues |= {queue: item.selector.topic for queue, item in self.external.items()}
         if queues:

@@ -1,7 +1,7 @@
 """Subscriptions: the dispatch of a topic's delivered events to a service's typed handlers."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -81,7 +81,7 @@ class EventSelector:
         if (codec := self._codecs.get(delivery.type)) is None:
             return None
         # The broker adapter takes the source from the name of the stream, which only that service can write.
-        if self.topic.forbids(delivery.source.rpartition("/")[2], codec.type):
+        if self.topic.forbids(delivery.publisher, codec.type):
             extra = {"topic": self.topic.name, "type": codec.name, "key": delivery.subject, "source": delivery.source}
             log.warning("consumer ignored an event whose publisher may not publish its type", extra=extra)
             return None
@@ -95,6 +95,7 @@ class Subscription(EventSelector):
     Attributes:
         list_handlers: Returns the names of the application's handlers, each with whether it lets several events share
             a transaction. It is called at startup.
+        replaces: Maps an event type to the types of the events that it makes obsolete. See `RetryQueue.replacing`.
     """
 
     def __init__(
@@ -104,9 +105,12 @@ class Subscription(EventSelector):
         handler: SubscriptionHandler,
         when: Callable[[Any], bool] | None,
         list_handlers: Callable[[], Sequence[tuple[str, bool]]],
+        *,
+        replaces: Mapping[type, Sequence[type]] | None = None,
     ) -> None:
         super().__init__(topic, event_types, when)
         self.list_handlers = list_handlers
+        self.replaces = replaces or {}
         self._handler = handler
 
     async def handle(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
@@ -157,6 +161,7 @@ class EventDispatcher:
     """The message handler of one consumer group, which runs the subscriptions to a topic in one unit of work."""
 
     def __init__(self, topic: Topic, subscriptions: Sequence[Subscription]) -> None:
+        self._topic = topic
         self._subscriptions = subscriptions
         self._known_types = KnownTypes(topic)
 
@@ -165,6 +170,16 @@ class EventDispatcher:
         if delivery.type not in self._known_types:
             return True
         return any(subscription.accepts(delivery) for subscription in self._subscriptions)
+
+    def list_replaced(self, delivery: DeliveredEvent) -> list[str]:
+        """Return the names of the event types that a delivery replaces, if they wait in the retry queue of its key."""
+        topic = self._topic
+        names: list[str] = []
+        for subscription in self._subscriptions:
+            for event_type, obsolete_types in subscription.replaces.items():
+                if topic.codec(event_type).name == delivery.type and not topic.forbids(delivery.publisher, event_type):
+                    names += [topic.codec(obsolete).name for obsolete in obsolete_types]
+        return names
 
     async def apply(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         """Run the subscriptions in the consumer's transaction, in the order of their declaration for each event."""

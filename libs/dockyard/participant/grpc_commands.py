@@ -25,6 +25,7 @@ from dockyard.errors import (
     PayloadTooLargeError,
     PendingError,
     RejectedError,
+    RequestInProgressError,
     UnavailableError,
     UnknownContractError,
     ceil_ms,
@@ -308,7 +309,7 @@ def _error_result(error: DockyardError) -> participant_pb2.Result:
     all other attempts. The error's text comes from application code, so it is shortened and escaped.
     """
     match error:
-        case UnavailableError():
+        case UnavailableError() | RequestInProgressError():
             return _fault_result(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
         case InDoubtError():
             return _fault_result(participant_pb2.FAULT_KIND_IN_DOUBT, error)

@@ -15,7 +15,7 @@ from dockyard.admin.http_api import transaction_router
 from dockyard.admin.types import DistributedTransactionSource
 from dockyard.choreography.declarations import Choreography, ChoreographyStep
 from dockyard.choreography.reactions import Reaction
-from dockyard.choreography.tracker import ChoreographyTracker
+from dockyard.choreography.tracker import ChoreographyTracker, list_hook_replacements
 from dockyard.clock import Clock, SystemClock
 from dockyard.commands.command_handler import CommandHandler
 from dockyard.context.framework_context import FrameworkContext, commit_failpoints, open_context
@@ -238,7 +238,10 @@ class ServiceRegistry(Generic[S]):
 
         topic = choreography.topic
         self.messaging.add_published(topic)
-        self.messaging.add_subscription(Subscription(topic, reaction.triggers, reaction.handle, None, list_handlers))
+        subscription = Subscription(
+            topic, reaction.triggers, reaction.handle, None, list_handlers, replaces=reaction.replaces
+        )
+        self.messaging.add_subscription(subscription)
         self.add_resource(lambda context: reaction.start(context, self.actions))
 
     def add_tracker(self, tracker: ChoreographyTracker, *, group_commit: bool) -> None:
@@ -247,10 +250,15 @@ class ServiceRegistry(Generic[S]):
             raise ValueError(f"{self.name} already tracks the choreography {tracker.kind}")
         self.trackers.append(tracker)
         self.stored_names.append(StoredName("choreography", f"{tracker.kind} ({tracker.choreography.signature})"))
-        topic, handlers = tracker.choreography.topic, [(f"the tracker of {tracker.kind}", group_commit)]
+
+        topic = tracker.choreography.topic
+        handlers = [(f"the tracker of {tracker.kind}", group_commit)]
         events = [event for step in tracker.choreography.steps for event in step.events]
         self.messaging.add_published(topic)
-        self.messaging.add_subscription(Subscription(topic, events, tracker.handle, None, lambda: handlers))
+        subscription = Subscription(
+            topic, events, tracker.handle, None, lambda: handlers, replaces=list_hook_replacements(tracker.choreography)
+        )
+        self.messaging.add_subscription(subscription)
         self.add_resource(lambda context: tracker.open(context, self.messaging.broker))
 
     def complete_choreographies(self) -> None:

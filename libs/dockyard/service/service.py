@@ -537,12 +537,13 @@ class Service(Generic[S]):
         tables: Sequence[Any],
         name: str = "",
         timeout_seconds: float | None = None,
+        quarantine: bool = False,
     ) -> Callable[[ProjectionHandler], Projection]:
         """Declare a read model (CQRS): `async def handler(session: AsyncSession, event: RecordedEvent) -> None`.
 
         The handler gets the events in the order in which they were recorded. Its writes commit together with the
-        projection's checkpoint, so each event takes effect once. If it raises or times out, that aggregate's events are
-        retried with backoff, and the other aggregates continue. See `dockyard.eventsourcing` for an example.
+        projection's checkpoint, so each event takes effect once. If it raises or times out, the projection stops at
+        that event, and retries it until it succeeds. See `dockyard.eventsourcing` for an example.
 
         Args:
             of: The aggregate class, or classes, whose events the handler gets.
@@ -550,8 +551,12 @@ class Service(Generic[S]):
                 because a rebuild replaces them. A replay of old events fails if it writes any other table.
             name: The name of the checkpoint. Defaults to the function's name. A new name needs new tables.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
+            quarantine: If true, a failed event holds back only its own aggregate, whose events are then applied after
+                newer events of others. Use it only if no aggregate's rows depend on another's. Defaults to false.
         """
-        return lambda handler: self._add_projection(name, of, tables, handler, for_each_event(handler, timeout_seconds))
+        return lambda handler: self._add_projection(
+            name, of, tables, handler, for_each_event(handler, timeout_seconds), quarantine=quarantine
+        )
 
     def batch_projection(
         self,
@@ -560,9 +565,12 @@ class Service(Generic[S]):
         tables: Sequence[Any],
         name: str = "",
         timeout_seconds: float | None = None,
+        quarantine: bool = False,
     ) -> Callable[[ProjectionBatchHandler], Projection]:
         """Declare a `projection` whose handler takes `(connection, events)`, up to 500 events, for set-based SQL."""
-        return lambda handler: self._add_projection(name, of, tables, handler, for_each_batch(handler, timeout_seconds))
+        return lambda handler: self._add_projection(
+            name, of, tables, handler, for_each_batch(handler, timeout_seconds), quarantine=quarantine
+        )
 
     def _add_projection(
         self,
@@ -571,8 +579,13 @@ class Service(Generic[S]):
         tables: Sequence[Any],
         handler: Callable[..., Awaitable[None]],
         applier: Applier,
+        *,
+        quarantine: bool,
     ) -> Projection:
-        projection = Projection(name or name_of(handler), of, tables, handler, applier, lambda: self.registry.context)
+        projection = Projection(
+            name or name_of(handler), of, tables, handler, applier, lambda: self.registry.context, quarantine=quarantine
+        )
+
         self.registry.projection_admin.add(projection)
         self.registry.stored_names.append(StoredName("projection", projection.name, is_explicit=bool(name)))
         self.registry.add_resource(projection.open)
@@ -586,22 +599,20 @@ class Service(Generic[S]):
         request: Callable[[Any], RequestT] | None = None,
         completed: Callable[[Transaction, Any, ResultT], object] | None = None,
         pending: Callable[[Transaction, Any, PendingError], object] | None = None,
-        expires_after: Callable[[Any], float | None] | None = None,
     ) -> None:
         """Take part in a choreography: run or compensate an action on its neighbours' events, and publish the outcome.
 
+        The action is skipped if its event is older than the starter's `timeout_seconds`. A compensation never expires.
         If the compensation is rejected, its event becomes a dead letter. See `dockyard.choreography`.
 
         Args:
             choreography: The contract that the services share.
             action: The action of this service's step.
-            request: Converts the triggering event to the action's request, if their types differ. An invalid request
-                is a rejection.
+            request: Converts the triggering event to the action's request, if their types differ. If it raises, the
+                step is rejected, as in a saga.
             completed: Builds the step's `completed` event from the transaction, the triggering event and the action's
                 result, if that event is not the result itself.
             pending: Builds the step's `pending` event in the same way, from a `PendingError`.
-            expires_after: Returns for how many seconds after its publication an event may start the action, or None
-                for no limit. With the flow's timeout, a backlog is not first executed and then compensated.
 
         Raises:
             ValueError: If the action is not a step of this service, has joined already, or needs one of the functions.
@@ -609,7 +620,7 @@ class Service(Generic[S]):
         step = next((step for step in choreography.steps if step.action is action), None)
         if step is None or action.participant != self.name:
             raise ValueError(f"{action} is not a step of {self.name} in the choreography {choreography.name}")
-        reaction = Reaction(choreography, step, request, completed, pending, expires_after)
+        reaction = Reaction(choreography, step, request, completed, pending)
         self.registry.add_reaction(reaction)
 
     def track(

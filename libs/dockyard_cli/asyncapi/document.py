@@ -26,6 +26,7 @@ ENVELOPE = {
     "subject": "The key. A publisher's events with the same key arrive in order.",
     "time": "When the event occurred.",
     "traceparent": "The W3C trace context of the transaction that published the event.",
+    "ttl": "For how many milliseconds the event may start a step of a choreography. 0 means no limit.",
 }
 ENVELOPE_TRAIT = {
     "headers": {

@@ -9,12 +9,11 @@ import typer
 
 from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard_cli.admin_api import AdminApi, admin_api_at, discover_services
+from dockyard_cli.admin_api import PROJECTIONS_PATH, AdminApi, admin_api_at, discover_services
 from dockyard_cli.api_client import AdminUrlOption, ApiResponseError, IdempotencyKeyOption, idempotency_header
 from dockyard_cli.local.polling import pause
 from dockyard_cli.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 
-PROJECTIONS_PATH = "/v1/projections"
 # A service responds to each rebuild request within a few seconds.
 REQUEST_TIMEOUT_SECONDS = 30.0
 # Long enough for a restarted or killed service to recover.

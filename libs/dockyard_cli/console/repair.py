@@ -12,7 +12,7 @@ from fastapi import APIRouter, Form, Response
 from pydantic import BaseModel, Field
 
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, format_error
-from dockyard_cli.admin_api import TRANSACTIONS_PATH, parse_object, transaction_path
+from dockyard_cli.admin_api import PROJECTIONS_PATH, TRANSACTIONS_PATH, parse_object, transaction_path
 from dockyard_cli.bulk_admin_actions import CONCURRENCY, FILTERS, PAGE_SIZE
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.state import ConsoleRequest
@@ -92,21 +92,25 @@ router = APIRouter(prefix="/repair")
 async def show_queue(
     page: ConsoleRequest, state: Literal["parked", "active", "waiting"] = "parked", reason: str = "", kind: str = ""
 ) -> Response:
-    transactions, messages = await asyncio.gather(
+    transactions, messages, projections = await asyncio.gather(
         page.admin.get_all(
             TRANSACTIONS_PATH, state="" if state == "active" else state, kind=kind.strip(), page_size=PAGE_SIZE
         ),
         page.admin.get_all(MESSAGES_PATH, state="dead-lettered", page_size=PAGE_SIZE),
+        page.admin.get_all(PROJECTIONS_PATH),
     )
+
     matching = [item for item in transactions.items("transactions") if FILTERS["reason"](item, reason)]
     letters = messages.items("messages")
     bodies = (*transactions.bodies.values(), *messages.bodies.values())
+
     return page.render(
         "repair.html",
         transactions=matching[:PAGE_SIZE],
         messages=letters[:PAGE_SIZE],
+        projections=projections.items("projections"),
         has_more=any(body["next_page_token"] for body in bodies) or max(len(matching), len(letters)) > PAGE_SIZE,
-        errors=transactions.errors | messages.errors,
+        errors=transactions.errors | messages.errors | projections.errors,
         filters={"state": state, "reason": reason, "kind": kind},
         actions=ACTIONS,
     )

@@ -45,7 +45,6 @@ def start_checkout(tx: Transaction, order: Order, card: str) -> None:
         at=to_timestamp(order.placed_at),
         card=card,
         cannot_wait=is_too_large_to_wait(order),
-        time_left_ms=int((service.settings.choreography_deadline_seconds + service.settings.breakpoint_seconds) * 1000),
     )
     checkouts.start(tx, order.id, placed)
 

@@ -13,7 +13,8 @@ from order.models import OrderRow
 from order.service import service
 
 
-@service.batch_projection(of=Order, tables=[OrderRow])
+# Each row depends only on its own order, so the other orders need not wait for one whose event fails.
+@service.batch_projection(of=Order, tables=[OrderRow], quarantine=True)
 async def order_view(connection: Connection, events: Sequence[RecordedEvent]) -> None:
     """Apply a batch of events with one write per order. Most orders are placed and decided within one batch."""
     new: dict[str, dict[str, Any]] = {}

@@ -55,7 +55,7 @@ service.publishes(ORDERS)
 def publish(tx: Transaction, order: Order, event: OrderEvent) -> None:
     """Add an event's message to the outbox. No checkout waits for one, so they are batched."""
     if isinstance(event, OrderPlaced):
-        placed = to_message(events_pb2.OrderPlaced, event, ship_to=None, card=None, time_left_ms=None, cannot_wait=None)
+        placed = to_message(events_pb2.OrderPlaced, event, ship_to=None, card=None, cannot_wait=None)
         tx.publish(ORDERS, placed, key=order.id, lazy=True)
     elif (message_type := MESSAGE_TYPES.get(type(event))) is not None:
         tx.publish(ORDERS, to_message(message_type, event, order_id=order.id), key=order.id, lazy=True)

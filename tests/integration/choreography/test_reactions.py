@@ -61,13 +61,10 @@ class TripAborted:
 RESERVE_ROOM = Action("hotels", "reserve-room", request=RoomRequest, result=Reservation)
 TRIP = Choreography("trips", starter="trips", steps=[RESERVE_ROOM], started=TripRequested, aborted=TripAborted)
 TRIPS = TRIP.topic
-EXPIRY_SECONDS = 30
 
 
 def join(service: Service) -> None:
-    service.join(
-        TRIP, RESERVE_ROOM, request=lambda event: RoomRequest(rooms=event.rooms), expires_after=lambda _: EXPIRY_SECONDS
-    )
+    service.join(TRIP, RESERVE_ROOM, request=lambda event: RoomRequest(rooms=event.rooms))
 
 
 async def list_outcomes(service: Service) -> list[str]:
@@ -134,7 +131,7 @@ async def test_each_event_of_a_batch_gets_its_own_outcome(hotels: Hotels) -> Non
         ("d", TripRequested()),
     )
     assert hotels.effects == ["reserve a"]
-    assert sorted(await hotels.outcomes()) == ["a reserved for 200", "b sold-out", "c invalid-request", "d not-found"]
+    assert sorted(await hotels.outcomes()) == ["a reserved for 200", "b sold-out", "c request-failed", "d not-found"]
 
 
 async def test_duplicates_repeat_the_outcome_but_not_the_effect(hotels: Hotels) -> None:
@@ -165,12 +162,12 @@ async def test_an_action_that_was_reported_as_invalid_never_runs_later(hotels: H
     with pytest.raises(FlowIdReusedError):
         await hotels.deliver(("b", TripRequested()))
     assert hotels.effects == []
-    assert sorted(await hotels.outcomes()) == ["a invalid-request"] * 2 + ["b invalid-request"] * 2
+    assert sorted(await hotels.outcomes()) == ["a invalid-request"] * 2 + ["b request-failed"] * 2
 
 
 async def test_a_late_event_starts_no_action_but_still_compensates(hotels: Hotels) -> None:
-    await hotels.deliver(("a", TripRequested()), age_seconds=EXPIRY_SECONDS - 1)
-    await hotels.deliver(("a", TripAborted()), ("b", TripRequested()), age_seconds=EXPIRY_SECONDS)
+    await hotels.deliver(("a", TripRequested()), remaining_seconds=600)
+    await hotels.deliver(("a", TripAborted()), ("b", TripRequested()), remaining_seconds=0)
     assert hotels.effects == ["reserve a", "free a"]
     assert await hotels.outcomes() == ["a reserved for 100", "a freed"]
 
@@ -271,9 +268,37 @@ async def test_a_step_publishes_the_result_of_an_outside_call_without_hooks(sett
     reserve.compensate(never_undone)
     join(service)  # It starts after the action.
     async with service.running(settings.model_copy(update={"recovery_min_age_seconds": 0}), background_tasks=False):
-        await deliver(service, TRIPS, ("a", TripRequested()))
+        await deliver(service, TRIPS, ("a", TripRequested()), ttl_ms=7000)
+        await deliver(service, TRIPS, ("a", TripRequested()), remaining_seconds=0)  # The call has begun, so it ends.
         await reserve.recover()
         assert await list_outcomes(service) == ["a reserved for 100"]
+        assert await rows(settings.database_url, "SELECT ttl_ms FROM dockyard.outbox") == [(7000,)]
+
+
+async def test_a_refusal_before_an_outside_call_rejects_the_step(settings: ServiceSettings) -> None:
+    service = Service[ServiceSettings]("hotels")
+    reserve = service.external_action(RESERVE_ROOM)(never_called)
+    reserve.compensate(never_undone)
+    join(service)
+
+    @reserve.before
+    async def find_hotel(tx: Transaction, request: RoomRequest) -> None:
+        raise NotFoundError("no such hotel")
+
+    async with service.running(settings, background_tasks=False):
+        await deliver(service, TRIPS, ("a", TripRequested()))
+        assert await list_outcomes(service) == ["a not-found"]
+
+
+@pytest.mark.parametrize("build_request", [lambda event: event.typo, lambda event: "another type"])
+async def test_a_bug_in_the_request_function_rejects_the_step(settings: ServiceSettings, build_request: Any) -> None:
+    service = Service[ServiceSettings]("hotels")
+    service.action(RESERVE_ROOM)(never_called).compensate(never_undone)
+    service.join(TRIP, RESERVE_ROOM, request=build_request)
+
+    async with service.running(settings, background_tasks=False):
+        await deliver(service, TRIPS, ("a", TripRequested()))
+        assert await list_outcomes(service) == ["a request-failed"]
 
 
 class AlwaysPending(ActionHandler[RoomRequest, Reservation]):

@@ -27,7 +27,7 @@ from tests.integration.eventsourcing.trips import (
     trip_view,
 )
 from tests.support.running_service import run_service
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 MISTAKES: dict[str, tuple[Callable[[Transaction, Any], object], str]] = {
     "assignment": (lambda tx, trip: setattr(trip, "price", 1), "change to price"),
@@ -166,6 +166,6 @@ async def test_a_new_projection_does_not_replay_events_into_a_table_that_it_omit
         session.add(EventCount(type=str(event.position), count=-1))
 
     async with run_service(service, trips.url, background_tasks=True):
-        await new_view.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        await until(lambda: trips.rows("SELECT FROM dockyard.quarantined_streams"))
     assert "add it to `tables`" in str(await trips.rows("SELECT reason FROM dockyard.quarantined_streams"))
     assert not await trips.rows("SELECT FROM event_counts WHERE count < 0")

@@ -46,7 +46,9 @@ class SampleProjection:
         self.database = database
         self.known_types = {"Placed", "Confirmed", *known_types}
         self.is_unavailable = False
-        self.projector = Projector(database, "shown", ["Trip"], self.apply, SystemClock(), lambda: is_leader)
+        self.projector = Projector(
+            database, "shown", ["Trip"], self.apply, SystemClock(), lambda: is_leader, quarantine=True
+        )
 
     async def apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         for event in events:
@@ -118,7 +120,7 @@ async def test_a_follower_reports_no_lag_while_the_leader_keeps_up(
     database: Database, sample: SampleProjection
 ) -> None:
     clock = ManualClock()
-    follower = Projector(database, "shown", ["Trip"], sample.apply, clock, lambda: False)
+    follower = Projector(database, "shown", ["Trip"], sample.apply, clock, lambda: False, quarantine=True)
     await append_events(database, "a")
     await follower.step()
     await append_events(database, "b")

@@ -234,7 +234,7 @@ async def test_admin_api_lists_and_rebuilds_projections(trips: TripService, capl
         listed = (await admin.get("/v1/projections")).json()["projections"]
         assert ([item["name"] for item in listed], listed[0]) == (
             ["trip_view", "counts"],
-            {"name": "trip_view", **progress},
+            {"name": "trip_view", "stopped_at": None, **progress},
         )
         admin.headers["Idempotency-Key"] = "a-key"
         assert (await admin.post("/v1/projections/counts/rebuild")).status_code == 403

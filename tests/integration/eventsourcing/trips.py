@@ -117,7 +117,9 @@ class TripService:
         self.trips = self.service.repository(Trip)
         self.invoices = self.service.repository(Invoice)
         self.view = self.service.projection(of=Trip, tables=[TripRow, StopRow])(trip_view)
-        self.counts = self.service.projection(of=[Trip, Invoice], tables=[EventCount], name="counts")(self._count)
+        self.counts = self.service.projection(of=[Trip, Invoice], tables=[EventCount], name="counts", quarantine=True)(
+            self._count
+        )
 
     async def _count(self, session: AsyncSession, event: RecordedEvent) -> None:
         assert event.type not in self.failing_types

@@ -174,9 +174,9 @@ def projection(service: Service[Any], *, group_commit: bool) -> Invoker:
             await write(connection.session, event)
 
     if group_commit:
-        service.batch_projection(of=Notebook, tables=[NOTES_TABLE])(write_all)
+        service.batch_projection(of=Notebook, tables=[NOTES_TABLE], quarantine=True)(write_all)
     else:
-        service.projection(of=Notebook, tables=[NOTES_TABLE])(write)
+        service.projection(of=Notebook, tables=[NOTES_TABLE], quarantine=True)(write)
 
     async def invoke(running: RunningService, name: str) -> None:
         notebook = Notebook(name)

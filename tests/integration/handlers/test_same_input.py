@@ -292,7 +292,6 @@ async def test_each_function_of_a_choreography_gets_its_own_event(url: str) -> N
     service.join(
         flow,
         STORE,
-        expires_after=lambda upload: len(changes.make("expires_after", upload)),
         request=lambda upload: Upload([changes.make("request", upload)]),
         completed=lambda tx, upload, receipt: Receipt(upload.paths),
     )

@@ -8,6 +8,7 @@ import pytest
 from dockyard.testing.running_system import run_system
 from dockyard_cli.system import System
 from tests.support.temp_databases import change_schema
+from tests.support.waiting import eventually
 
 
 @pytest.mark.sweep_except("saga-parked", "projection-quarantined")
@@ -23,3 +24,21 @@ def test_work_that_kills_its_process_is_parked(kind: str, warning: str) -> None:
         assert (found.kind, "the process ended during 5 attempts" in found.message) == (warning, True)
         assert {name for (name,) in system.query("worker", "TABLE done")} == {f"{kind}-before", f"{kind}-after"}
         assert system.platform.process_state("worker").restarts == 5
+
+
+def test_a_deadly_event_stops_a_projection_until_a_release() -> None:
+    with run_system(System.load(Path(__file__).parent / "deadly" / "dockyard.toml")) as system:
+
+        def check_entries(*expected: str) -> None:
+            assert [name for (name,) in system.query("worker", "TABLE entries")] == list(expected)
+
+        asyncio.run(change_schema(system.platform, "worker", "CREATE TABLE entries (name text)"))
+        system.http("worker").post("/ledger").raise_for_status()
+
+        (found,) = system.audit(allow_warnings=True).warnings
+        assert (found.kind, found.ids) == ("stopped-projection", ("ledger-bad",))
+        assert "the process ended during 5 attempts" in found.message
+        check_entries("ledger-before")
+
+        system.platform.restart("worker", {"WORKER_IS_FIXED": "1"})
+        eventually(lambda: check_entries("ledger-before", "ledger-bad", "ledger-after"))

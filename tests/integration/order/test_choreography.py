@@ -38,7 +38,7 @@ async def test_a_choreographed_order_publishes_what_its_participants_need(orders
     order_id = await orders.place()
     ((_, public),), ((_, placed),) = [await read_outbox(orders.service, topic) for topic in (ORDERS, CHECKOUTS)]
     assert (public.order_id, public.card, public.ship_to.street) == (order_id, "", "")
-    assert (placed.card, placed.ship_to.street, placed.time_left_ms) == ("tok_ok", "Quay 1", 30_000)
+    assert (placed.card, placed.ship_to.street) == ("tok_ok", "Quay 1")
     assert (placed.total.minor_units, [(line.sku, line.quantity) for line in placed.lines]) == (9800, [("lamp", 2)])
     assert (await checkout_state(orders, order_id), await saga_names(orders)) == ("running", [])
 
@@ -47,7 +47,7 @@ async def test_an_orchestrated_order_publishes_no_card_address_or_abort(orders: 
     order_id = await orders.place(ORCHESTRATED)
     await orders.cancel(order_id)
     ((_, placed),) = await read_outbox(orders.service, ORDERS)
-    assert (placed.card, placed.ship_to.street, placed.time_left_ms) == ("", "", 0)
+    assert (placed.card, placed.ship_to.street) == ("", "")
     assert (await checkout_state(orders, order_id), await published_aborts(orders)) == ("none", [])
 
 

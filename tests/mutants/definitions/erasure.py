@@ -3,8 +3,23 @@
 from tests.mutants.mutant import Mutant
 
 ERASER, TESTS = "libs/dockyard/erasure/eraser.py", "tests/integration/erasure/test_erasure.py"
+STOPPED = "tests/integration/eventsourcing/test_stopped_projection.py"
 
 MUTANTS = (
+    Mutant(
+        "a stopped projection's error keeps another aggregate's data",
+        "libs/dockyard/erasure/eraser.py",
+        "OR from_position >",
+        "AND from_position >",
+        (f"{STOPPED}::test_an_erasure_completes_while_a_projection_is_stopped[pay-odd-4]",),
+    ),
+    Mutant(
+        "projections run beside an erasure's function",
+        "libs/dockyard/erasure/eraser.py",
+        "await self._pause_projections(connection)",
+        "pass",
+        (f"{STOPPED}::test_an_erasure_waits_for_a_batch_that_could_copy_a_row",),
+    ),
     Mutant(
         "the search for older data skips an event whose upcaster fails",
         "libs/dockyard/erasure/older_data.py",

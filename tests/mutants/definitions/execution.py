@@ -15,8 +15,37 @@ BOUNDED = f"{LOST_UPDATES}::test_repeats_are_bounded_and_cost_no_attempt_and_no_
 OUTCOMES = "tests/integration/handlers/test_outcomes.py"
 EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
 SAME_INPUT = "tests/integration/handlers/test_same_input.py"
+STOPPED = "tests/integration/eventsourcing/test_stopped_projection.py"
 
 MUTANTS = (
+    Mutant(
+        "a stopped projection passes its failed event",
+        "libs/dockyard/eventsourcing/checkpoint.py",
+        "if failed and self._stops:",
+        "if False:",
+        (f"{STOPPED}::test_a_projection_stops_names_the_event_and_equals_a_rebuild_after_the_fix[cannot parse]",),
+    ),
+    Mutant(
+        "a stopped rebuild is kept",
+        "libs/dockyard/eventsourcing/rebuild.py",
+        "if self._quarantine:",
+        "if True:",
+        (f"{STOPPED}::test_a_rebuild_that_stops_names_the_event_and_is_discarded[cannot parse]",),
+    ),
+    Mutant(
+        "a release does not retry a projection's deadly event",
+        "libs/dockyard/eventsourcing/projection.py",
+        "if not self.quarantine:",
+        "if False:",
+        ("tests/integration/jobs/test_crashes.py::test_a_deadly_event_stops_a_projection_until_a_release",),
+    ),
+    Mutant(
+        "a projection never locks first",
+        "libs/dockyard/eventsourcing/projection_updater.py",
+        "if self._setbacks.losses:",
+        "if False:",
+        (f"{STOPPED}::test_a_projection_that_loses_conflicts_locks_first[False]",),
+    ),
     Mutant(
         "progress: a loser never locks its row first",
         "libs/dockyard/handlers/setbacks.py",
@@ -33,7 +62,7 @@ MUTANTS = (
     ),
     Mutant(
         "progress: a handler keeps losing in silence",
-        "libs/dockyard/handlers/executor.py",
+        "libs/dockyard/handlers/setbacks.py",
         "losses >= LOSSES_BEFORE_WARNING",
         "False",
         (f"{PROGRESS}::test_work_that_keeps_losing_logs_the_remedy_once",),

@@ -2,6 +2,7 @@
 
 from tests.mutants.mutant import Mutant
 
+FLOW_TESTS = "tests/integration/choreography/test_recovery.py"
 TESTS = "tests/integration/jobs/test_failures.py"
 
 MUTANTS = (
@@ -46,5 +47,33 @@ MUTANTS = (
         "while self.room < share:",
         "while False:",
         ("tests/integration/jobs/test_crashes.py::test_work_that_kills_its_process_is_parked[saga-parked]",),
+    ),
+    Mutant(
+        "a compensation waits behind its trigger",
+        "libs/dockyard/messaging/retry_queue.py",
+        "if not obsolete:",
+        "if True:",
+        (f"{FLOW_TESTS}::test_a_compensation_replaces_the_trigger_that_keeps_failing[1-middle-desk bank post]",),
+    ),
+    Mutant(
+        "an event does not age in the retry queue",
+        "libs/dockyard/messaging/retry_queue.py",
+        "remaining_seconds - job.age_seconds",
+        "remaining_seconds",
+        (f"{FLOW_TESTS}::test_a_later_trigger_has_the_timeout_and_ages_in_the_retry_queue",),
+    ),
+    Mutant(
+        "a late trigger starts its step",
+        "libs/dockyard/choreography/reactions.py",
+        "received.delivery.remaining_seconds <= 0",
+        "False",
+        (f"{FLOW_TESTS}::test_an_event_ages_while_those_of_the_same_read_are_handled",),
+    ),
+    Mutant(
+        "only a rejection in on_success aborts a flow",
+        "libs/dockyard/choreography/tracker.py",
+        "is_final_refusal(outcome)",
+        "isinstance(outcome, RejectedError)",
+        (f"{FLOW_TESTS}::test_a_refusal_in_on_success_aborts_the_flow",),
     ),
 )

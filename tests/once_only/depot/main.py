@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
 
-from dockyard import ExternalCall, PendingError, Service, Transaction
+from dockyard import ExternalCall, PendingError, Service, Transaction, UnavailableError
+from dockyard.choreography import ChoreographyStep
 from dockyard.messaging import Delivery
 from dockyard.process import failpoints
 from tests.once_only import contracts
@@ -18,6 +19,7 @@ from tests.once_only.contracts import (
     append,
     call_outside,
 )
+from tests.support.waiting import work_for
 
 failpoints.observe(contracts.report_failpoint)
 service = Service("depot")
@@ -38,10 +40,12 @@ def calling(what: str) -> Any:
     return function
 
 
-@service.action(STORE, group_commit=GROUP_COMMIT)
-async def store(tx: Transaction, work: Work) -> Work:
+async def put_away(tx: Transaction, work: Work) -> Work:
     await append(tx, "do", work)
     return accept(work)
+
+
+store = service.action(STORE, group_commit=GROUP_COMMIT)(put_away)
 
 
 @store.try_
@@ -99,13 +103,21 @@ review.cancel_pending(calling("cancel_pending"))
 review.compensate(calling("undo"))
 
 
+@service.action(contracts.DISPATCH, group_commit=GROUP_COMMIT)
+async def dispatch(tx: Transaction, stored: contracts.Stored) -> None:
+    raise UnavailableError(contracts.CLOSED, retry_after_seconds=60)
+
+
+dispatch.compensate(appending("undo"))
+
+
 def to_stored(tx: Transaction, event: object, work: Work) -> contracts.Stored:
     return contracts.Stored(name=work.name)
 
 
 service.join(contracts.COMPLETING, STORE, completed=to_stored)
 service.join(contracts.STALLING, STORE, request=lambda _: Work(), completed=to_stored)
-service.join(contracts.STALLING, contracts.CHARGE, request=lambda _: Work(), expires_after=lambda _: 0)
+service.join(contracts.STALLING, contracts.DISPATCH)
 service.subscribe(contracts.NOTICES, Work)(appending("subscriber"))
 
 
@@ -120,6 +132,35 @@ async def deliver(delivery: Delivery, work: Work) -> None:
         await append(tx, "delivered", subject=work.name, step=tx.new_id("attempt"))  # A delivery may be repeated.
 
 
+def join_chain(step: ChoreographyStep) -> None:
+    """Join with a step that passes the order on. Only the last step rejects an order that asks for a rejection."""
+    is_last = step.action is contracts.LAST
+    service.join(
+        contracts.CHAINED,
+        step.action,
+        request=lambda event: Work(is_rejected=event.is_rejected and is_last),
+        completed=lambda tx, event, result: step.completed(is_rejected=event.is_rejected),
+    )
+
+
+@service.action(contracts.PACK)
+async def pack(tx: Transaction, work: Work) -> None:
+    await work_for(contracts.PACKING_SECONDS)
+    await append(tx, "do")
+
+
+@pack.compensate
+async def unpack(tx: Transaction, result: None) -> None:
+    await work_for(contracts.PACKING_SECONDS)
+    await append(tx, "undo")
+
+
 if contracts.HAS_ALL_TOPICS:
+    for action in (contracts.FIRST, contracts.MIDDLE, contracts.LAST):
+        service.action(action, group_commit=GROUP_COMMIT)(put_away).compensate(appending("undo"))
+    for chained_step in contracts.CHAINED.steps:
+        join_chain(chained_step)
+    service.join(contracts.HURRIED, contracts.PACK)
+
     service.subscribe_batch(contracts.BATCHES, Work)(handle_batch)
     service.subscribe_external(contracts.DELIVERIES, Work, name="outside")(deliver)

@@ -118,7 +118,8 @@ def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
         saga.sleep(name, MOMENT)
     else:
         hook = on_pending if kind is Kind.REVIEW else None
-        saga.step(ACTIONS[kind], lambda run: work_for(run, name), pivot=is_pivot, on_pending=hook, **options)
+        action = contracts.CHAIN.get(name, ACTIONS[kind])
+        saga.step(action, lambda run: work_for(run, name), pivot=is_pivot, on_pending=hook, **options)
 
 
 def declare(name: str, shape: Shape) -> Saga[Order]:
@@ -145,7 +146,9 @@ def declare_cancellation(name: str, shape: Shape) -> Saga[Work]:
 shapes = list_shapes(os.environ.get(contracts.SEED_ENV, ""))
 declared = {name: declare(name, shape) for name, shape in shapes.items()}
 cancellations = {name: declare_cancellation(name, shape) for name, shape in shapes.items() if shape.is_cancellable}
-stalling = service.track(contracts.STALLING, timeout_seconds=1, group_commit=GROUP_COMMIT)
+# The test brings a deadline forward when its flow has stalled. After a short timeout, a kill, a pause or a slow machine
+# would make the depot skip the steps that the test is about.
+stalling = service.track(contracts.STALLING, timeout_seconds=3600, group_commit=GROUP_COMMIT)
 completing = service.track(contracts.COMPLETING, timeout_seconds=3600, group_commit=GROUP_COMMIT)
 sagas = service.coordinator(*declared.values(), *cancellations.values())
 
@@ -199,7 +202,8 @@ stalling.on_failure(on_failure)
 projected = Table("projected", MetaData(), Column("id", Text))
 
 
-@service.projection(of=Announcement, tables=[projected, Counter.metadata.tables["counters"]])
+# Directed cases share this projection, and some fail for ever. The tests with crashes use the default.
+@service.projection(of=Announcement, tables=[projected, Counter.metadata.tables["counters"]], quarantine=IS_DIRECTED)
 async def announcements(session: AsyncSession, event: RecordedEvent) -> None:
     await behave(session, event.aggregate_id, "", "projection", [event])
     (await session.get_one(Counter, "shared")).value += 1
@@ -256,6 +260,10 @@ async def begin(tx: Transaction, work: Work) -> None:
             completing.start(tx, work.name, work)
         case "stalling":
             stalling.start(tx, work.name, contracts.Announced())
+        case "chained" | "chained-rejected" as kind:
+            chained.start(tx, work.name, Work(is_rejected=kind == "chained-rejected"))
+        case "hurried":
+            hurried.start(tx, work.name, work)
         case "projection":
             tx.add(announcement := Announcement(work.name))
             announcement.record(contracts.Announced())
@@ -271,7 +279,17 @@ def declare_schedule(behaviour: str) -> None:
         await append(tx, "schedule", subject=behaviour)
 
 
+async def end_chain(tx: Transaction, event: object) -> None:
+    """Append the same row as the saga's pivot."""
+    await append(tx, "do", event, step="local-0")
+
+
 if contracts.HAS_ALL_TOPICS:
+    chained = service.track(contracts.CHAINED, timeout_seconds=3600, group_commit=GROUP_COMMIT)
+    chained.on_success(end_chain)
+    chained.on_failure(on_failure)
+    hurried = service.track(contracts.HURRIED, timeout_seconds=3)
+
     service.publishes(contracts.BATCHES, contracts.DELIVERIES)
 
 if IS_DIRECTED:

@@ -3,12 +3,18 @@
 The relay moves an event from a service's outbox to a stream at any time. Each service consumes each stream in order, at
 its own pace. The effect, the inbox record and the resulting event commit in one transaction. The payment service is the
 exception: it calls its provider later, in any order, and only then publishes the result.
+
+A *forward trigger* is the event that starts a step. The model has no clock, so a participant may skip one as expired at
+any attempt, even before the deadline. An event that fails goes to the participant's retry queue, and later events wait
+behind it. A forward trigger there may become a dead letter, which no operator retries. An event that compensates the
+step removes the forward trigger from the queue, and waits behind any other event.
+
 `pending_charge_model.py` covers a charge that waits for the customer.
 """
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 from dockyard import ExecutionMode
@@ -77,18 +83,30 @@ class ChoreographyFaultBudget(NamedTuple):
         deadlines: The checkout deadline expires.
         republishes: An operator republishes the abort event.
         redeliveries: A service consumes an event again, after its inbox record was purged.
+        skips: A participant skips an expired forward trigger, and publishes nothing.
+        failures: A participant fails to handle an event, and queues it for retries.
     """
 
     cancels: int = 0
     deadlines: int = 0
     republishes: int = 0
     redeliveries: int = 0
+    skips: int = 0
+    failures: int = 0
+
+
+class ModelRetryQueue(NamedTuple):
+    """A service's failed event, and the events that wait behind it. The first may have become a dead letter."""
+
+    events: tuple[str, ...] = ()
+    has_dead_letter: bool = False
 
 
 class ChoreographyModelState(NamedTuple):
     """One state of the choreography model: the order, participants, outboxes, streams and consumer offsets.
 
-    `deferred` contains the events that the payment service has consumed but not yet processed.
+    `deferred` contains the events that the payment service has consumed but not yet processed. Their calls may be in
+    doubt, so they are neither skipped nor replaced.
     """
 
     order: OrderState
@@ -97,6 +115,7 @@ class ChoreographyModelState(NamedTuple):
     streams: tuple[tuple[str, ...], ...]
     offsets: tuple[tuple[int, ...], ...]
     deferred: frozenset[str]
+    queues: tuple[ModelRetryQueue, ...]
     budget: ChoreographyFaultBudget
 
 
@@ -105,10 +124,12 @@ class ChoreographyModel:
     """A model of one choreographed checkout for the model checker.
 
     `behaviour` applies to all participants, except that only the payment service calls a provider.
+    `keeps_failed_trigger` injects a bug: it names a service whose compensation waits behind its forward trigger.
     """
 
     budget: ChoreographyFaultBudget
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
+    keeps_failed_trigger: str = ""
 
     def __post_init__(self) -> None:
         self._find_violation = lru_cache(maxsize=None)(find_violation)
@@ -122,6 +143,7 @@ class ChoreographyModel:
             streams=(empty,) * len(STREAMS),
             offsets=((0,) * len(RULE_SETS),) * len(STREAMS),
             deferred=frozenset(),
+            queues=(ModelRetryQueue(),) * len(RULE_SETS),
             budget=self.budget,
         )
 
@@ -130,9 +152,12 @@ class ChoreographyModel:
             yield from _relay_steps(node, service, rule_set)
             for number in STREAMS:
                 yield from self._consume(node, service, rule_set, number)
+            yield from self._retry(node, service, rule_set)
+
         for name in sorted(node.deferred):
             settled = node._replace(deferred=node.deferred - {name})
             yield from self._apply_rule(settled, PAYMENT, RULE_SETS[PAYMENT].rules[name], node_if_no_response=node)
+
         yield from self._aborts(node)
 
     def _consume(
@@ -151,9 +176,52 @@ class ChoreographyModel:
     def _handle(
         self, node: ChoreographyModelState, service: int, rule_set: ServiceRules, event: str
     ) -> Iterator[tuple[str, ChoreographyModelState]]:
+        """Yield the model states after a service handles an event from a stream, or queues it."""
         if event not in rule_set.rules:
             yield f"{rule_set.service} ignores {event}", node
-        elif service == PAYMENT:
+            return
+
+        is_compensation = rule_set.rules[event].operation is Operation.UNDO
+        if is_compensation and rule_set.service != self.keeps_failed_trigger:
+            node = _remove_forward_trigger(node, service)
+
+        queue = node.queues[service]
+        if queue.events:
+            longer = queue._replace(events=(*queue.events, event))
+            yield f"{rule_set.service} queues {event} behind {queue.events[-1]}", _with_queue(node, service, longer)
+            return
+
+        yield from self._attempt(node, service, rule_set, event)
+        if node.budget.failures and service != ORDER:
+            failed = node._replace(budget=node.budget._replace(failures=node.budget.failures - 1))
+            yield f"{rule_set.service} fails on {event}", _with_queue(failed, service, ModelRetryQueue((event,)))
+
+    def _retry(
+        self, node: ChoreographyModelState, service: int, rule_set: ServiceRules
+    ) -> Iterator[tuple[str, ChoreographyModelState]]:
+        """Yield the model states after a service's first queued event is handled, or becomes a dead letter."""
+        queue = node.queues[service]
+        if not queue.events or queue.has_dead_letter:
+            return
+
+        event = queue.events[0]
+        dequeued = _with_queue(node, service, ModelRetryQueue(queue.events[1:]))
+        yield from self._attempt(dequeued, service, rule_set, event)
+
+        # A compensation that never succeeds needs an operator, so in this model it can always be retried.
+        if _is_forward_trigger(service, event):
+            dead = queue._replace(has_dead_letter=True)
+            yield f"{rule_set.service} makes a dead letter of {event}", _with_queue(node, service, dead)
+
+    def _attempt(
+        self, node: ChoreographyModelState, service: int, rule_set: ServiceRules, event: str
+    ) -> Iterator[tuple[str, ChoreographyModelState]]:
+        """Yield the model states after a service reacts to an event, or skips it as expired."""
+        if node.budget.skips and _is_forward_trigger(service, event):
+            spent = node.budget._replace(skips=node.budget.skips - 1)
+            yield f"{rule_set.service} skips {event}", node._replace(budget=spent)
+
+        if service == PAYMENT:
             yield f"payment receives {event}", node._replace(deferred=node.deferred | {event})
         else:
             yield from self._apply_rule(node, service, rule_set.rules[event])
@@ -206,18 +274,49 @@ class ChoreographyModel:
 
     def outcome(self, node: ChoreographyModelState) -> str:
         """Return the order's status if it is decided and every event is processed, or else an empty string."""
+        if not node.order.is_decided or any(_has_queued_work(node, service) for service in PARTICIPANTS):
+            return ""
+
         is_idle = not any(node.outboxes) and not node.deferred
         all_read = all(
             set(offsets) == {len(stream)} for offsets, stream in zip(node.offsets, node.streams, strict=True)
         )
-        return node.order.status.value if is_idle and all_read and node.order.is_decided else ""
+        return node.order.status.value if is_idle and all_read else ""
 
     def describe(self, node: ChoreographyModelState) -> str:
         statuses = ", ".join(
             f"{RULE_SETS[index].service} {participant.status or 'nothing'}"
             for index, participant in zip(PARTICIPANTS, node.participants, strict=True)
         )
-        return f"order {node.order.status}; {statuses}; streams {node.streams}; outboxes {node.outboxes}"
+        queues = [queue.events for queue in node.queues]
+        events = f"streams {node.streams}; outboxes {node.outboxes}; retry queues {queues}"
+        return f"order {node.order.status}; {statuses}; {events}"
+
+
+def _is_forward_trigger(service: int, event: str) -> bool:
+    return service != ORDER and RULE_SETS[service].rules[event].operation is Operation.DO
+
+
+def _with_queue(node: ChoreographyModelState, service: int, queue: ModelRetryQueue) -> ChoreographyModelState:
+    return node._replace(queues=_replace_item(node.queues, service, queue))
+
+
+def _remove_forward_trigger(node: ChoreographyModelState, service: int) -> ChoreographyModelState:
+    """Return a model state without a service's queued forward trigger, even if that is a dead letter."""
+    others = tuple(event for event in node.queues[service].events if not _is_forward_trigger(service, event))
+    return _with_queue(node, service, ModelRetryQueue(others))
+
+
+def _has_queued_work(node: ChoreographyModelState, service: int) -> bool:
+    """Return whether a participant has a queued event that the checkout still needs.
+
+    A forward trigger that arrives after its compensation can fail too. No event follows that would replace it, so its
+    dead letter stays. It holds nothing back, and the barrier blocks its action.
+    """
+    queue = node.queues[service]
+    is_compensated = node.participants[service - 1].undo is not None
+    waiting = queue.events[1:] if queue.has_dead_letter and is_compensated else queue.events
+    return bool(waiting)
 
 
 def _relay_steps(
@@ -246,17 +345,23 @@ def _trim_streams(node: ChoreographyModelState) -> ChoreographyModelState:
 
     This reduces the number of states. Events are retained while the budget allows a redelivery.
     """
-    offsets = [list(row) for row in node.offsets]
-    streams = list(node.streams)
-    for number, stream in enumerate(streams):
-        for service, rule_set in enumerate(RULE_SETS):
-            while offsets[number][service] < len(stream) and stream[offsets[number][service]] not in rule_set.rules:
-                offsets[number][service] += 1
-        if not node.budget.redeliveries:
-            consumed = min(offsets[number])
-            streams[number] = stream[consumed:]
-            offsets[number] = [index - consumed for index in offsets[number]]
-    return node._replace(streams=tuple(streams), offsets=tuple(tuple(row) for row in offsets))
+    keeps_events = bool(node.budget.redeliveries)
+    trimmed = [_trim_stream(*pair, keeps_events) for pair in zip(node.streams, node.offsets, strict=True)]
+    streams, offsets = zip(*trimmed, strict=True)
+    return node._replace(streams=streams, offsets=offsets)
+
+
+@cache
+def _trim_stream(
+    stream: tuple[str, ...], offsets: tuple[int, ...], keeps_events: bool
+) -> tuple[tuple[str, ...], tuple[int, ...]]:
+    advanced = list(offsets)
+    for service, rule_set in enumerate(RULE_SETS):
+        while advanced[service] < len(stream) and stream[advanced[service]] not in rule_set.rules:
+            advanced[service] += 1
+
+    dropped = 0 if keeps_events else min(advanced)
+    return stream[dropped:], tuple(index - dropped for index in advanced)
 
 
 def _replace_item(items: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]  # any item type

@@ -23,9 +23,12 @@ def test_fault_free_checkout_is_confirmed_or_rejected(report: StateCountReporter
     "budget",
     [
         ChoreographyFaultBudget(cancels=1, deadlines=1),
-        ChoreographyFaultBudget(deadlines=1, republishes=1),
+        # The second abort waits behind a first one that has failed.
+        ChoreographyFaultBudget(deadlines=1, republishes=1, failures=1),
         # A redelivery bypasses the inbox, so the barrier alone must preserve the invariants.
         ChoreographyFaultBudget(cancels=1, redeliveries=1),
+        # Only the deadline ends a checkout whose forward trigger is skipped, or stays a dead letter.
+        ChoreographyFaultBudget(deadlines=1, skips=1, failures=2),
     ],
     ids=lambda budget: ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count),
 )

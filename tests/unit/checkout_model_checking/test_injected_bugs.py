@@ -8,6 +8,7 @@ from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.state_machine import DoStepInstruction, ExecutorInstruction, SagaState
+from shop.checkout_steps import PARTICIPANTS
 from tests.unit.checkout_model_checking import choreography_model, order_state_transitions
 from tests.unit.checkout_model_checking.choreography_model import ChoreographyModel
 from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides
@@ -145,3 +146,23 @@ def test_model_checker_detects_injected_choreography_bugs(
 ) -> None:
     counterexample = _expect_violation(lambda: explore(ChoreographyModel(budget, behaviour)))
     assert counterexample.startswith(violation)
+
+
+@pytest.mark.parametrize("service", PARTICIPANTS)
+def test_a_checkout_never_ends_if_its_compensation_waits_behind_a_dead_letter(service: str) -> None:
+    budget = choreography_model.ChoreographyFaultBudget(deadlines=1, failures=1)
+    model = ChoreographyModel(budget, keeps_failed_trigger=service)
+
+    counterexample = _expect_violation(lambda: explore(model))
+
+    assert counterexample.startswith("no terminal state is reachable")
+    assert f"{service} makes a dead letter" in counterexample
+
+
+def test_a_checkout_with_a_skipped_trigger_never_ends_without_its_deadline() -> None:
+    model = ChoreographyModel(choreography_model.ChoreographyFaultBudget(skips=1))
+
+    counterexample = _expect_violation(lambda: explore(model))
+
+    assert counterexample.startswith("no terminal state is reachable")
+    assert "skips" in counterexample

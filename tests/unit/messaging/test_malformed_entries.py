@@ -1,25 +1,28 @@
 """Tests that a malformed Redis stream entry can be stored in the retry queue, and that gaps are detected."""
 
+import pytest
+
 from dockyard.messaging.consumer import split_at_gaps
 from dockyard.messaging.event_envelopes import KEY_BYTES_MAX, DeliveredEvent
-from dockyard.messaging.redis_streams import _parse_deliveries
+from dockyard.messaging.redis_streams import _parse_delivery
 
 
-def test_entry_with_an_absurd_timestamp_does_not_fail_the_read() -> None:
-    entries = [(b"1-0", {b"id": b"a", b"added": b"9" * 5000}), (b"2-0", {b"id": b"b", b"added": b"1000"})]
-    events = _parse_deliveries([(b"trips:trips:0", entries)], "", 3000)
-    assert [event.age_seconds for event in events] == [0, 2]
+@pytest.mark.parametrize("field", [b"added", b"ttl"])
+async def test_entry_with_an_absurd_time_does_not_expire(field: bytes) -> None:
+    fields = {b"added": b"1000", b"ttl": b"600000"}
+    assert _parse_delivery("trips:trips:0", 1, fields, 700_000).remaining_seconds < 0
+    assert _parse_delivery("trips:trips:0", 1, {**fields, field: b"9" * 5000}, 700_000).remaining_seconds > 0
 
 
 def test_huge_keys_are_shortened_and_stay_distinct() -> None:
-    entries = [(b"1-0", {b"subject": b"\xff" * 100_000 + suffix}) for suffix in (b"a", b"b")]
-    first, second = _parse_deliveries([(b"trips:trips:0", entries)], "", 0)
+    first = _parse_delivery("trips:trips:0", 1, {b"subject": b"\xff" * 100_000 + b"a"}, 0)
+    second = _parse_delivery("trips:trips:0", 2, {b"subject": b"\xff" * 100_000 + b"b"}, 0)
     assert first.subject != second.subject
     assert len(first.subject.encode()) <= KEY_BYTES_MAX
 
 
 def test_the_source_is_the_publisher_of_the_stream() -> None:
-    (event,) = _parse_deliveries([(b"trips:hotels:0", [(b"1-0", {b"source": b"/services/trips"})])], "", 0)
+    event = _parse_delivery("trips:hotels:0", 1, {b"source": b"/services/trips"}, 0)
     assert event.source == "/services/hotels"
 
 

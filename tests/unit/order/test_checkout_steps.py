@@ -27,14 +27,14 @@ def test_a_cancellation_compensates_every_step_in_reverse_order() -> None:
 
 
 def test_a_pydantic_event_passes_the_checkout_on_unchanged() -> None:
-    checkout = Checkout(order_id="ord_1", lines=[Line(sku="lamp", quantity=2)], card="sealed", time_left_ms=30_000)
+    checkout = Checkout(order_id="ord_1", lines=[Line(sku="lamp", quantity=2)], card="sealed", cannot_wait=True)
     event = StepCompleted(checkout=checkout, at=to_timestamp(datetime(2026, 1, 31, tzinfo=UTC)))
     codec = Codec(StepCompleted)
 
     assert codec.decode(codec.encode(event)) == event
 
 
-@pytest.mark.parametrize("checkout", ['{"time_left_ms": "secret"}', "7", '"secret"'])
+@pytest.mark.parametrize("checkout", ['{"cannot_wait": "secret"}', "7", '"secret"'])
 def test_an_invalid_checkout_is_reported_without_its_data(checkout: str) -> None:
     with pytest.raises(InvalidRequestError, match="not a valid Checkout") as raised:
         Codec(StepCompleted).decode(f'{{"checkout": {checkout}, "at": "2026-01-31T00:00:00Z"}}'.encode())

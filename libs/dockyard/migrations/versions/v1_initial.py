@@ -70,6 +70,7 @@ MESSAGING = (
         time timestamptz NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
         data bytea NOT NULL,
+        ttl_ms bigint NOT NULL DEFAULT 0,
         written_at timestamptz NOT NULL DEFAULT now()
     )
     """,
@@ -185,7 +186,8 @@ JOBS = (
         failures int NOT NULL DEFAULT 0,
         failing_since timestamptz,
         error text COLLATE "C" NOT NULL DEFAULT '',
-        parked boolean NOT NULL DEFAULT false
+        parked boolean NOT NULL DEFAULT false,
+        added_at timestamptz NOT NULL DEFAULT statement_timestamp()
     )
     """,
     "CREATE INDEX jobs_by_key ON dockyard.jobs (kind, key, id)",
@@ -539,6 +541,7 @@ CHOREOGRAPHIES = (
         cause text COLLATE "C" NOT NULL,
         data bytea NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
+        ttl_ms bigint NOT NULL DEFAULT 0,
         deferred_at timestamptz NOT NULL DEFAULT now(),
         PRIMARY KEY (transaction_id, step, operation)
     )

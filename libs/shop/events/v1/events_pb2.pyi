@@ -38,17 +38,12 @@ class OrderPlaced(_message.Message):
     COORDINATION_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
     CARD_FIELD_NUMBER: _builtins.int
-    TIME_LEFT_MS_FIELD_NUMBER: _builtins.int
     CANNOT_WAIT_FIELD_NUMBER: _builtins.int
     order_id: _builtins.str
     customer_id: _builtins.str
     coordination: _builtins.str
     card: _builtins.str
     """The card token, encrypted for the payment service and bound to this order. Set only for a choreographed checkout."""
-    time_left_ms: _builtins.int
-    """How long after this event the order service waits for the next one before it aborts the checkout. A service that
-    receives the event later does not start its step. 0 means no deadline. Set only for a choreographed checkout.
-    """
     cannot_wait: _builtins.bool
     """True if the order must not wait for 3-D Secure, because of its size. Set only for a choreographed checkout."""
     @_builtins.property
@@ -72,12 +67,11 @@ class OrderPlaced(_message.Message):
         coordination: _builtins.str = ...,
         at: _timestamp_pb2.Timestamp | None = ...,
         card: _builtins.str = ...,
-        time_left_ms: _builtins.int = ...,
         cannot_wait: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "ship_to", b"ship_to", "total", b"total"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "cannot_wait", b"cannot_wait", "card", b"card", "coordination", b"coordination", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "time_left_ms", b"time_left_ms", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "cannot_wait", b"cannot_wait", "card", b"card", "coordination", b"coordination", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -261,14 +255,11 @@ class Checkout(_message.Message):
     TOTAL_FIELD_NUMBER: _builtins.int
     SHIP_TO_FIELD_NUMBER: _builtins.int
     CARD_FIELD_NUMBER: _builtins.int
-    TIME_LEFT_MS_FIELD_NUMBER: _builtins.int
     CANNOT_WAIT_FIELD_NUMBER: _builtins.int
     order_id: _builtins.str
     customer_id: _builtins.str
     card: _builtins.str
     """The encrypted card token, as in OrderPlaced. Cleared once the card is charged."""
-    time_left_ms: _builtins.int
-    """The timeout, as in OrderPlaced. It restarts with each event."""
     cannot_wait: _builtins.bool
     """As in OrderPlaced."""
     @_builtins.property
@@ -286,12 +277,11 @@ class Checkout(_message.Message):
         total: _kernel_pb2.Money | None = ...,
         ship_to: _kernel_pb2.Address | None = ...,
         card: _builtins.str = ...,
-        time_left_ms: _builtins.int = ...,
         cannot_wait: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ship_to", b"ship_to", "total", b"total"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_wait", b"cannot_wait", "card", b"card", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "time_left_ms", b"time_left_ms", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_wait", b"cannot_wait", "card", b"card", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,6 +1,7 @@
 """A service whose work named "bad" kills the process, as running out of memory does."""
 
 import asyncio
+import os
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -22,6 +23,11 @@ class Board(Aggregate, events=[Task]):
     def apply(self, event: Task) -> None: ...
 
 
+class Ledger(Aggregate, events=[Task]):
+    def apply(self, event: Task) -> None: ...
+
+
+ENTRIES = Table("entries", MetaData(), Column("name", Text))
 DONE = Table("done", MetaData(), Column("name", Text, primary_key=True))
 TASKS = Topic("tasks", events=[Task], publishers=["worker"], subscribers=["worker"])
 service: Service[Any] = Service("worker")
@@ -53,9 +59,16 @@ async def on_step(tx: Transaction, run: SagaRun[Task]) -> None:
     await work(tx.session, run.input)
 
 
-@service.projection(of=Board, tables=[DONE])
+@service.projection(of=Board, tables=[DONE], quarantine=True)
 async def project(session: AsyncSession, recorded: RecordedEvent) -> None:
     await work(session, recorded.data)
+
+
+@service.projection(of=Ledger, tables=[ENTRIES])
+async def project_in_order(session: AsyncSession, recorded: RecordedEvent) -> None:
+    if recorded.data.name.endswith("bad") and "WORKER_IS_FIXED" not in os.environ:
+        kill_process()
+    await session.execute(insert(ENTRIES).values(name=recorded.data.name))
 
 
 sagas = service.coordinator(saga)
@@ -64,6 +77,7 @@ sagas = service.coordinator(saga)
 @service.command()
 async def start(tx: Transaction, request: Task) -> None:
     kind = request.name
+
     for task in [Task(f"{kind}-{name}") for name in ("before", "bad", "after")]:
         if kind == "event":
             tx.publish(TASKS, task, key=task.name)
@@ -71,6 +85,10 @@ async def start(tx: Transaction, request: Task) -> None:
             tx.schedule(on_task, task, after=timedelta())
         elif kind == "saga":
             sagas.start(tx, saga, tx.new_id("task"), task)
+        elif kind == "ledger":
+            ledger = Ledger(task.name)
+            ledger.record(task)
+            tx.add(ledger)
         else:
             (board := Board(task.name)).record(task)
             tx.add(board)
