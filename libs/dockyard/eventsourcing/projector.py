@@ -133,8 +133,8 @@ class Projector:
                 failures += 1
                 if failures == 1:
                     log.warning(
-                        "projection cannot use its database; retrying",
-                        extra={"projection": self._name, "error": error.message},
+                        "projection is waiting for its database or for a dependency of its handler; retrying",
+                        extra={"projection": self._name, "position": self.position, "error": error.message},
                     )
             except Exception:  # The outermost loop: a bug in a projection must not stop the write side.
                 failures += 1

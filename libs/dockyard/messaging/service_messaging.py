@@ -121,7 +121,7 @@ def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:
     if 0 < len(ungrouped) < len(handlers):
         log.warning(
             "group commit is off for all handlers of this topic, because those in `handlers` do not use it:"
-            " declare them with `subscribe_batch`, or give their actions `group_commit=True`",
+            " declare them with `subscribe_batch`, or pass `group_commit=True` to `action` or `track`",
             extra={"topic": topic.name, "handlers": ", ".join(ungrouped)},
         )
     return not ungrouped
