@@ -6,7 +6,7 @@ Drills and tests use it to show what goes wrong without a safeguard. It is not p
 """
 
 import sys
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -14,6 +14,7 @@ from typing import Any
 
 from sqlalchemy import text
 
+from dockyard.clock import Clock
 from dockyard.context.safeguards import Safeguards
 from dockyard.errors import UnavailableError
 from dockyard.idempotency.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
@@ -22,7 +23,7 @@ from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.relay import OutboxRelay
 from dockyard.participant.termination import AbortSagas, CoordinatorOutcome, cancel_durably
 from dockyard.resilience.admission import AdmissionController
-from dockyard.resilience.circuit_breaker import CircuitBreaker
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.gcra import RateLimitDecision, RateLimitPolicy
 from dockyard.resilience.rate_limiter import LocalRateLimiter, open_rate_limiter
 from dockyard.resilience.retry import RetryBudget
@@ -69,8 +70,8 @@ class PublishOnceRelay(OutboxRelay):
 class NullBreaker(CircuitBreaker):
     """A circuit breaker that never opens."""
 
-    async def call(self, work: Callable[[], Awaitable[Any]], key: Hashable = None) -> Any:
-        return await work()
+    def __init__(self, peer: str, config: BreakerConfig | None = None, clock: Clock | None = None) -> None:
+        super().__init__(peer, BreakerConfig(calls_min=sys.maxsize), clock)
 
 
 class UnlimitedRetryBudget(RetryBudget):

@@ -20,4 +20,7 @@ use the options (`HomeOption`, `JsonOption`), clients (`find_platform`, `request
 
 import lazy_loader
 
+from dockyard.extras import explain_missing_extra
+
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
+__getattr__ = explain_missing_extra("cli")(__getattr__)

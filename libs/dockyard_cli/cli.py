@@ -19,9 +19,8 @@ from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from dockyard.errors import DockyardError, InvalidRequestError
 from dockyard_cli.commands.table import BUILTIN_COMMANDS
-from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.errors import EXIT_ENVIRONMENT, HostEnvironmentError
 from dockyard_cli.options_and_output import (
-    EXIT_ENVIRONMENT,
     EXIT_FAILED,
     EXIT_USAGE,
     exit_codes_help,

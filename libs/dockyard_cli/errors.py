@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+EXIT_ENVIRONMENT = 3
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 

@@ -11,6 +11,7 @@ import typer
 from rich.console import Console, RenderableType
 from rich.text import Text
 
+from dockyard_cli.errors import EXIT_ENVIRONMENT
 from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
 from dockyard_cli.local.platform_home import default_home
 from dockyard_cli.tables import INDENT, PlainTextLine, wrap_text
@@ -18,7 +19,6 @@ from dockyard_cli.tables import INDENT, PlainTextLine, wrap_text
 EXIT_FAILED = 1
 """The exit code of a command whose operation failed or was rejected."""
 EXIT_USAGE = 2
-EXIT_ENVIRONMENT = 3
 EXIT_PENDING = 4
 """The exit code of a command that stopped waiting before its operation finished."""
 # The largest unit first, each with its length in seconds. A unit is used from twice its length.

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 import dockyard
 
 CONNECTION_COMMANDS = "+ping +select +client|setname"
-RATE_LIMIT_COMMANDS = "+evalsha +script|load +time +get +set +exists +decrby"
+RATE_LIMIT_COMMANDS = "+evalsha +script|load +time +get +set"
 MESSAGING_COMMANDS = (
     "+info +eval +eval_ro +multi +exec +type +del +getrange +hget +hgetall +hset"
     " +xadd +xinfo|stream +xrange +xread +xtrim"

@@ -19,6 +19,7 @@ from dockyard import (
     UnauthenticatedError,
     UnavailableError,
 )
+from dockyard.resilience import retry_after_seconds
 
 # The customer retries, so that a rejection under overload reaches them at once.
 order_service = service.http_client("order", attempts_max=1)
@@ -85,8 +86,7 @@ def _to_error(response: httpx.Response) -> DockyardError:
     if response.status_code in {409, 429} and response.headers.get("Content-Type") == "application/problem+json":
         # The customer needs to know which limit applies, or that their data is being erased.
         code, message = response.json()["code"], response.json()["detail"]
-    delay = response.headers.get("Retry-After", "")
-    if response.status_code == 409 and code and not delay:
+    if response.status_code == 409 and code and "Retry-After" not in response.headers:
         return ConflictError(message, code=code)
     error_class = ERRORS.get(response.status_code, InDoubtError)
-    return error_class(message, code=code, retry_after_seconds=int(delay) if delay.isdecimal() else None)
+    return error_class(message, code=code, retry_after_seconds=retry_after_seconds(response))

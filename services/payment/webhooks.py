@@ -13,6 +13,7 @@ from fastapi.security import APIKeyHeader
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from dockyard import InvalidRequestError, Transaction, UnauthenticatedError
+from dockyard.request import address_key
 from dockyard.resilience import RateLimitPolicy
 from dockyard.validation import IDEMPOTENCY_KEY
 from payment.checkout_step import charge
@@ -58,7 +59,8 @@ async def verify_webhook(request: Request, _: Annotated[str | None, Security(SIG
         Webhook(secret).verify(body, dict(request.headers), json_parse=False)
     except WebhookVerificationError as error:
         # Only failures count by address, so a stranger behind the same proxy cannot block the provider.
-        async with service.rate_limited(FORGERY_RATE, request.client.host if request.client else ""):
+        address = request.client.host if request.client else ""
+        async with service.rate_limited(FORGERY_RATE, address_key(address)):
             raise UnauthenticatedError(f"the webhook is not valid: {error}", code="invalid-signature") from None
     return body
 

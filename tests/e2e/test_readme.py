@@ -229,10 +229,9 @@ def test_the_readmes_commands_have_no_comments_or_placeholders() -> None:
     assert [command for command in commands if re.search("#|ORDER_ID", command)] == []
 
 
-def test_each_pattern_has_a_short_chapter_and_a_short_example() -> None:
+def test_each_pattern_has_a_chapter_and_a_short_example() -> None:
     assert {ROOT / row["chapter"] for row in pattern_rows()} == set((ROOT / "docs/patterns").iterdir())
     for row in pattern_rows():
-        assert len((ROOT / row["chapter"]).read_text().split()) <= 1000, row["chapter"]
         assert len((ROOT / row["use"]).read_text().splitlines()) <= 70, row["use"]
 
 

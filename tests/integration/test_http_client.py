@@ -39,6 +39,8 @@ ScriptedRequestHandler = Callable[[web.BaseRequest], Awaitable[web.StreamRespons
 ATTEMPTS = 3
 KEY = {"Idempotency-Key": "key-1"}
 BREAKER = BreakerConfig(calls_min=2 * ATTEMPTS, open_seconds=100 * WAIT_TIMEOUT_SECONDS)
+# The first attempt of the second failing call opens it.
+TWO_CALLS_BREAKER = BreakerConfig(calls_min=2, open_seconds=BREAKER.open_seconds)
 
 
 class InstantSleepClock(ManualClock):
@@ -136,15 +138,16 @@ async def test_each_attempt_is_measured_and_a_rejection_is_not_a_failure(server:
 
 
 async def test_raise_for_status_gives_retries_and_opens_the_breaker(server: ScriptedHttpServer) -> None:
+    server.breaker = CircuitBreaker("server", TWO_CALLS_BREAKER, server.clock)
     server.script = [status(500, text="broken")]
     async with server.client() as client:
-        for calls in (1, 2):
+        for requests in (ATTEMPTS, ATTEMPTS + 1):
             with pytest.raises(httpx.HTTPStatusError) as failed:
                 (await client.get("/")).raise_for_status()
-            assert (failed.value.response.text, len(server.bodies)) == ("broken", calls * ATTEMPTS)
+            assert (failed.value.response.text, len(server.bodies)) == ("broken", requests)
         with pytest.raises(httpx.TransportError, match="circuit breaker for server is open"):
             await client.get("/")
-        assert (server.breaker.state, len(server.bodies)) == ("open", 2 * ATTEMPTS)
+        assert (server.breaker.state, len(server.bodies)) == ("open", ATTEMPTS + 1)
 
         server.script = [status(200)]
         server.clock.advance(BREAKER.open_seconds + 1)
@@ -155,16 +158,17 @@ async def test_raise_for_status_gives_retries_and_opens_the_breaker(server: Scri
 async def test_plain_httpx_inside_a_call_policy_gives_retries_and_opens_the_breaker(
     server: ScriptedHttpServer, failure: ScriptedRequestHandler
 ) -> None:
+    server.breaker = CircuitBreaker("server", TWO_CALLS_BREAKER, server.clock)
     server.script, policy = [failure], server.policy()
     async with httpx.AsyncClient(trust_env=False, timeout=WAIT_TIMEOUT_SECONDS) as client:
 
         async def get() -> httpx.Response:
             return (await client.get(server.url)).raise_for_status()
 
-        for error in (httpx.HTTPError, httpx.HTTPError, UnavailableError):
+        for error in (httpx.HTTPError, InDoubtError, UnavailableError):
             with pytest.raises(error):
                 await policy.call(get, idempotent=True, attempts_max=ATTEMPTS, timeout_seconds=WAIT_TIMEOUT_SECONDS)
-    assert (server.breaker.state, len(server.bodies)) == ("open", 2 * ATTEMPTS)
+    assert (server.breaker.state, len(server.bodies)) == ("open", ATTEMPTS + 1)
 
 
 @pytest.mark.parametrize("failure", [status(502), status(503), status(429), disconnect, truncate, garble])
@@ -380,12 +384,6 @@ async def test_a_cookie_lasts_only_for_the_redirects_of_its_call(
 def test_an_option_that_would_not_work_is_refused_at_the_declaration(options: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=f"`{next(iter(options))}`"):
         Service("visas").http_client("consulate", **options)
-
-
-async def test_a_call_without_any_time_limit_is_refused(server: ScriptedHttpServer) -> None:
-    async with server.client(deadline_seconds=None) as client:
-        with pytest.raises(ValueError, match="deadline_seconds"):
-            await client.get("/", timeout=None)
 
 
 async def test_a_request_through_a_proxy_is_retried(server: ScriptedHttpServer) -> None:

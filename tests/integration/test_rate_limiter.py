@@ -117,7 +117,7 @@ async def test_a_clock_that_is_set_back_does_not_lock_clients_out(redis: Redis) 
 
 async def test_each_process_limits_on_its_own_while_redis_is_unavailable() -> None:
     policy, clock = RateLimitPolicy("p", 2, 1), ManualClock()
-    async with Redis(port=free_port()) as unreachable:
+    async with Redis.from_url(f"redis://127.0.0.1:{free_port()}") as unreachable:
         limiter = RedisRateLimiter(unreachable, "test", clock)
         assert [(await limiter.acquire(policy, "ada")).allowed for _ in range(3)] == [True, True, False]
         clock.advance(1)

@@ -13,7 +13,7 @@ from dockyard.http.app import create_app
 from dockyard.resilience import BreakerConfig, ResilientTransport
 from dockyard_cli.local.ports import free_port
 from tests.integration.edge.servers import serve_http
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
 def open_client(url: object, inner: Any = None, **options: Any) -> httpx.AsyncClient:
@@ -31,13 +31,13 @@ async def test_retries_release_their_connection_and_open_the_breaker() -> None:
         return Response("busy", 503)
 
     one_connection = httpx.AsyncHTTPTransport(limits=httpx.Limits(max_connections=1))
-    breaker = BreakerConfig(open_seconds=3600)
+    breaker = BreakerConfig(calls_min=3, open_seconds=3600)
     async with serve_http(bank) as server, open_client(server.base_url, one_connection, breaker=breaker) as client:
-        for response in (await client.post("/"), await client.get("/")):
+        for response in (await client.post("/"), await client.get("/"), await client.post("/")):
             assert (response.status_code, response.text) == (503, "busy") and response.elapsed
         with pytest.raises(httpx.TransportError, match="is open"):
             await client.get("/")
-    assert methods == ["POST", *["GET"] * 4]
+    assert methods == ["POST", *["GET"] * 4, "POST"]
 
 
 async def test_a_refused_connection_had_no_effect() -> None:
@@ -89,14 +89,11 @@ async def test_a_request_that_one_limit_refuses_uses_nothing_of_another(is_servi
 
 async def test_applications_share_a_quota_through_their_redis_clients(clean_redis: str) -> None:
     async with redis.asyncio.from_url(clean_redis) as first, redis.asyncio.from_url(clean_redis) as second:
-        apps, users = (FastAPI(), FastAPI()), map(str, range(100_000))
+        apps = (FastAPI(), FastAPI())
         for app, client in zip(apps, (first, second), strict=True):
             app.get("/", dependencies=[Depends(rate_limit("1/24h", key=lambda user: user, redis=client))])(lambda: None)
 
-        async def is_shared() -> bool:  # After a slow response from Redis, a process counts alone for a second.
-            user = next(users)
-            return [await get_statuses(app, user) for app in apps] == [[200], [429]]
+        assert [await get_statuses(app, "ada") for app in apps] == [[200], [429]]
 
-        await until(is_shared)
     with pytest.raises(TypeError, match="asyncio"):
         rate_limit("1/s", redis=redis.Redis())  # type: ignore[arg-type]

@@ -20,6 +20,7 @@ from tests.mutants.definitions import (
     testing_tools,
     three_d_secure,
     timers,
+    tracing,
 )
 from tests.mutants.mutant import Mutant
 
@@ -31,6 +32,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *testing_tools.MUTANTS,
     *kafka.MUTANTS,
     *timers.MUTANTS,
+    *tracing.MUTANTS,
     *events.MUTANTS,
     *jobs.MUTANTS,
     *erasure.MUTANTS,

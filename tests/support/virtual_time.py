@@ -2,7 +2,8 @@
 
 import asyncio
 import selectors
-from collections.abc import Coroutine
+import socket
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
 from dockyard.clock import SystemClock
@@ -16,6 +17,15 @@ def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
         return runner.run(work)
 
 
+def run_with_virtual_network(work: Coroutine[Any, Any, T], connect: Callable[[], Awaitable[socket.socket]]) -> T:
+    """Run a coroutine in virtual time. Each TCP connection that it opens gets its socket from `connect` instead.
+
+    Return one end of a `socket.socketpair()`. Unlike TCP it delivers at once, so time never jumps over data in transit.
+    """
+    with asyncio.Runner(loop_factory=lambda: _VirtualNetworkLoop(connect)) as runner:
+        return runner.run(work)
+
+
 def block_loop(seconds: float) -> None:
     """Let virtual time pass without running any timer, as a long computation does."""
     loop = asyncio.get_running_loop()
@@ -23,10 +33,14 @@ def block_loop(seconds: float) -> None:
     loop.skipping.now += seconds
 
 
-class _SkippingSelector(selectors.SelectSelector):
+class _SkippingSelector(selectors.DefaultSelector):
     now = 0.0
 
     def select(self, timeout: float | None = None) -> list[Any]:
+        has_connections = len(self.get_map()) > 1  # The loop has one socket of its own.
+        if has_connections and (ready := super().select(0)):
+            return ready
+
         assert timeout is not None, "every task waits, and no timer is set"
         self.now += timeout
         return []
@@ -39,6 +53,20 @@ class _VirtualTimeLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self.skipping.now
+
+
+class _VirtualNetworkLoop(_VirtualTimeLoop):
+    def __init__(self, connect: Callable[[], Awaitable[socket.socket]]) -> None:
+        super().__init__()
+        self._connect = connect
+
+    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
+        """Do nothing. aiohttp passes this socket on to `create_connection`, which replaces it."""
+
+    async def create_connection(self, protocol_factory: Any, *_: Any, **options: Any) -> Any:
+        if unused := options.get("sock"):
+            unused.close()
+        return await super().create_connection(protocol_factory, sock=await self._connect())
 
 
 class LoopClock(SystemClock):

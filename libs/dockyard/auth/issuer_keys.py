@@ -17,6 +17,7 @@ from dockyard.network.http_responses import ACCEPTED_ENCODINGS, limit_body, no_c
 from dockyard.network.urls import is_secure_url, proxy_for
 from dockyard.settings import AuthSettings
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import unsampled_trace
 
 DISCOVERY_PATH = "/.well-known/openid-configuration"
 FETCH_TIMEOUT_SECONDS = 5.0
@@ -74,7 +75,8 @@ class IssuerKeys:
     async def run(self) -> None:
         """Fetch the keys now and then periodically, until cancelled."""
         while True:
-            await self._fetches.run(None, self._fetch_if_due)
+            with unsampled_trace():  # An instrumentation of httpx sends the trace's id to the issuer.
+                await self._fetches.run(None, self._fetch_if_due)
             await self._clock.sleep(COOLDOWN_SECONDS if self._has_failed else REFRESH_INTERVAL_SECONDS)
 
     async def drain(self) -> None:

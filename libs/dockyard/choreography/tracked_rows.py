@@ -147,5 +147,5 @@ def start_maintenance(context: FrameworkContext) -> PurgeTask:
                 count = await connection.count(PURGE, values)
             yield count
 
-    context.add_task(BacklogMonitor(context.database, [CHOREOGRAPHY_BACKLOG], context.clock).run)
+    context.add_poller(BacklogMonitor(context.database, [CHOREOGRAPHY_BACKLOG], context.clock).run)
     return start_purge(context, "choreographies", steps)

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
+from functools import partial, wraps
 from typing import Any, TypeVar
 
 from dockyard.clock import Clock
@@ -14,7 +14,9 @@ from dockyard.context.safeguards import Safeguards
 from dockyard.context.service_context import Lifecycle, ServiceContext
 from dockyard.db.database import Database, DatabaseTimeouts
 from dockyard.network.certificates import get_certificate_store
+from dockyard.process.background_tasks import BackgroundTask
 from dockyard.settings import ServiceSettings
+from dockyard.telemetry.tracing import UNTRACED, use_context
 
 T = TypeVar("T")
 
@@ -77,6 +79,16 @@ class FrameworkContext(ServiceContext):
         self.time_offset = timedelta()
         self.time_hooks: list[Callable[[], None]] = []
         self._singletons: dict[object, Any] = {}
+
+    def add_poller(self, task: BackgroundTask) -> None:
+        """Run one of the framework's loops like `add_task`, but so that its queries and calls start no traces."""
+
+        @wraps(task)
+        async def run_untraced() -> None:
+            with use_context(UNTRACED):
+                await task()
+
+        self.add_task(run_untraced)
 
     def get(self, factory: Callable[["FrameworkContext"], T]) -> T:
         """Return this context's single result of `factory(context)`, creating it on first use."""

@@ -13,6 +13,7 @@ from dockyard.db.transaction_guard import refuse_leftover_task
 from dockyard.errors import DockyardError
 from dockyard.process.failpoints import failpoint
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import leave_polling
 
 T = TypeVar("T")
 
@@ -75,11 +76,12 @@ class UnitOfWork:
     def notify_committed(self) -> None:
         """Run the `after_commit` callbacks. An error is logged, because the transaction has already committed."""
         callbacks, self.callbacks = self.callbacks, []
-        for callback in callbacks:
-            try:
-                callback()
-            except (Exception, asyncio.CancelledError):  # Raising would make the caller retry work that has committed.
-                log.exception("after-commit callback failed")
+        with leave_polling():
+            for callback in callbacks:
+                try:
+                    callback()
+                except (Exception, asyncio.CancelledError):  # Raising would make the caller retry committed work.
+                    log.exception("after-commit callback failed")
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:

@@ -98,8 +98,8 @@ class Watcher(Generic[T]):
         self._notified = asyncio.Event()
         self._channel = context.get(_SharedChannel)
         self._channel.receivers[name] = self._receive
-        context.add_task(self._load_notified_forever)
-        context.add_task(self._poll_forever)
+        context.add_poller(self._load_notified_forever)
+        context.add_poller(self._poll_forever)
         context.on_shutdown(self._close)
 
     def mark_local(self, key: str) -> None:
@@ -194,7 +194,7 @@ class _SharedChannel:
         self.receivers: dict[str, Callable[[str], None]] = {}
         self._membership = context.membership
         self._channel = PgNotifyChannel(context.cluster_database, "dockyard_changes", self._receive, context.clock)
-        context.add_task(self._channel.run)
+        context.add_poller(self._channel.run)
 
     def send(self, name: str, key: str) -> None:
         is_known_to_be_alone = self._membership.token and not self._membership.peer_tokens

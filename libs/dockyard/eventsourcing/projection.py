@@ -165,7 +165,7 @@ class Projection:
         self._declared_at = min(row.declared_at for row in owners)
 
         projector = context.get(self._create_projector)
-        context.add_task(projector.run)
+        context.add_poller(projector.run)
         for cls in self._classes.values():
             context.get(Listeners).on_commit.setdefault(cls, []).append(lambda _: projector.wake())
 

@@ -2,13 +2,13 @@
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from functools import cache
 from typing import Any, TypeVar, cast
 
 import grpc
 from google.protobuf.descriptor import Descriptor
 from opentelemetry import propagate
-from opentelemetry.trace import SpanKind
 
 from dockyard.errors import ceil_ms
 from dockyard.grpc import server as grpc_server
@@ -17,10 +17,10 @@ from dockyard.grpc.reloading_tls_channel import ReloadingTlsChannel
 from dockyard.grpc.server import MESSAGE_BYTES_MAX, keepalive_options
 from dockyard.network.certificates import CertificateStore
 from dockyard.network.urls import GRPC_NO_PROXY
+from dockyard.request.client_spans import ClientSpanRecorder
 from dockyard.request.metadata import current_request
 from dockyard.request.sent_requests import begin_request
 from dockyard.telemetry import names
-from dockyard.telemetry.tracing import child_span
 from dockyard.timeouts import FIXED_TIMEOUTS, FixedTimeouts
 
 RECONNECT_BACKOFF_MS_MAX = 500
@@ -70,11 +70,12 @@ async def call_unary(
     request: Any,
     timeout_seconds: float,
     metadata: Sequence[tuple[str, str]] = (),
-    address: str = "",
+    spans: ClientSpanRecorder | None = None,
 ) -> R:
     """Make one unary gRPC call with a timeout, propagating the trace and the request metadata.
 
-    `metadata` is sent as well, for example `[("authorization", "Bearer TOKEN")]`. `address` is for the span.
+    `metadata` is sent as well, for example `[("authorization", "Bearer TOKEN")]`. `spans` is the entered
+    recorder of the call to which this attempt belongs.
 
     Raises:
         UnavailableError: If the call was not sent.
@@ -82,15 +83,26 @@ async def call_unary(
         DockyardError: The error that the server returned, as its original class.
     """
     begin_request()  # An enclosing outside call may now have an effect.
-    name = _find_method_name(request.DESCRIPTOR)
-    attributes = {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name, **describe_address(address)}
-    with child_span(name, kind=SpanKind.CLIENT, attributes=attributes):
+
+    with nullcontext(spans) if spans else create_span_recorder(request) as recorder, recorder.attempt() as span:
         headers = dict(current_request().headers)
         propagate.inject(headers)
+
         try:
-            return await method(request, timeout=timeout_seconds, metadata=(*headers.items(), *metadata))
+            response = await method(request, timeout=timeout_seconds, metadata=(*headers.items(), *metadata))
         except grpc.aio.AioRpcError as error:
+            span.set_attribute(names.RPC_STATUS, error.code().name)
+            recorder.fail(span, error.code().name)
             raise from_rpc_error(error) from error
+
+        span.set_attribute(names.RPC_STATUS, "OK")
+        return response
+
+
+def create_span_recorder(request: Any, address: str = "") -> ClientSpanRecorder:
+    """Create the recorder for the spans of one gRPC call to a channel's address."""
+    name = _find_method_name(request.DESCRIPTOR)
+    return ClientSpanRecorder(name, {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name, **describe_address(address)})
 
 
 def describe_address(address: str) -> dict[str, str | int]:

@@ -39,8 +39,8 @@ from dockyard.telemetry.tracing import (
     add_error_event,
     current_ids,
     mark_failed,
-    new_unsampled_context,
     tracer,
+    unsampled_trace,
     use_context,
 )
 
@@ -152,13 +152,15 @@ def _wrap_unary(
 
     async def wrapped(_requests: Any, context: ServicerContext) -> bytes:
         metadata = context.invocation_metadata() or ()
-        trace_scope = use_context(new_unsampled_context()) if is_health_check else _server_span(method, metadata)
+        trace_scope = unsampled_trace() if is_health_check else _server_span(method, metadata)
         request_metadata = _build_request_metadata(metadata, context)
+
         with duration.time(), trace_scope, use_request_metadata(request_metadata):
             try:
                 call = await admit(context)
                 response = serialize(await handler(await read_valid_request(call, context), context))
             except grpc.aio.AbortError:
+                _record_status(method, _get_status_name(context))
                 raise
             except NotImplementedError:
                 # Generated servicers raise this for a method that the service does not override.
@@ -166,7 +168,7 @@ def _wrap_unary(
                 await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"{method} is not implemented")
             except Exception as error:  # noqa: BLE001  (outermost handler: internal errors must not reach the client)
                 await _abort(method, context, error)
-            _record_status(method, "OK")
+            _record_status(method, _get_status_name(context))
         return response
 
     return wrapped
@@ -190,6 +192,12 @@ def _server_span(method: str, metadata: Iterable[tuple[str, str | bytes]]) -> It
         ),
     ):
         yield
+
+
+def _get_status_name(context: ServicerContext) -> str:
+    """Return the status that a handler has chosen with `abort` or `set_code`, or else `OK`."""
+    code = cast("Any", context).code()  # The type stub omits None.
+    return code.name if isinstance(code, grpc.StatusCode) else "OK"
 
 
 def _record_status(method: str, code: str, message: str = "") -> None:

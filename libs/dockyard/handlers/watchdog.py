@@ -23,8 +23,10 @@ from dockyard.db.errors import (
 from dockyard.errors import DockyardError, HandlerTimeoutError, LockTimeoutError, PendingError, list_errors
 from dockyard.eventsourcing.aggregate import checking_aggregates
 from dockyard.process.progress import report_progress
+from dockyard.request.time_limits import TimeLimit, handler_time_limit
 from dockyard.settings import ServiceSettings
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import leave_polling
 
 R = TypeVar("R")
 
@@ -113,9 +115,12 @@ class Watchdog:
     async def invoke(self, invocation: Invocation[R]) -> R:
         """Invoke one handler in a task of its own. Only the `work` that was passed to `run` may use this."""
         self._name = invocation.name
-        handler = self._loop.create_task(_invoke(invocation, self._connection), context=invocation.variables.copy())
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
         seconds += self._settings.breakpoint_seconds
+        variables = invocation.variables.copy()
+        variables.run(handler_time_limit.set, TimeLimit.after(seconds, seconds))
+
+        handler = self._loop.create_task(_invoke(invocation, self._connection), context=variables)
         timer = self._loop.call_later(seconds, self.time_out, seconds, handler) if seconds < math.inf else None
         report_progress(seconds)
         try:
@@ -129,6 +134,7 @@ class Watchdog:
         finally:
             if timer is not None:
                 timer.cancel()
+
         if self._timed_out.done():  # The handler has ignored its cancellation.
             raise asyncio.CancelledError
         return result
@@ -205,8 +211,10 @@ async def run_handler(settings: ServiceSettings, connection: Connection | None, 
 
 
 async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R:
+    guard = nullcontext() if connection is None else connection.guard.inside_handler()
+
     try:
-        with nullcontext() if connection is None else connection.guard.inside_handler(), checking_aggregates():
+        with guard, checking_aggregates(), leave_polling():
             return await invocation.function()
     except SystemExit as error:  # It would stop the event loop.
         raise HandlerAbortedError(f"{invocation.name} raised SystemExit") from error

@@ -59,7 +59,7 @@ from dockyard.request.metadata import (
 )
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import new_unsampled_context, use_context
+from dockyard.telemetry.tracing import unsampled_trace
 
 WAIT_SECONDS_MAX = 60.0
 # nginx's status for a client that disconnected before the response. It appears only in metrics.
@@ -296,7 +296,7 @@ class _MetadataAndMetricsMiddleware:
                 await self._app(scope, receive, send)
             return
         request = _build_request_metadata(scope, self._priority, started_at)
-        with use_context(new_unsampled_context()) if is_probe(scope) else nullcontext(), use_request_metadata(request):
+        with unsampled_trace() if is_probe(scope) else nullcontext(), use_request_metadata(request):
             status, responded_at = await self._serve(scope, receive, send)
         # A request that fails because its client disconnected is not a server error.
         status = CLIENT_CLOSED_REQUEST if request.client.is_disconnected and status >= 500 else status

@@ -1,5 +1,6 @@
 """The errors of the HTTP client. Each is one of Dockyard's error kinds, and also the error that httpx would raise."""
 
+from collections.abc import Sequence
 from functools import cache
 
 import httpx
@@ -7,6 +8,7 @@ import httpx
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 
 NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
+POOL_TIMEOUT = "pool-timeout"
 
 
 class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
@@ -21,16 +23,44 @@ class HttpInDoubtError(InDoubtError, httpx.TransportError):
     """An error raised when an HTTP request got no complete response and the server may have processed it."""
 
 
-def to_http_error(error: DockyardError, *, is_in_doubt: bool) -> DockyardError:
-    """Convert the last failure of a call to an error that `except httpx.TimeoutException` and the like can catch."""
-    httpx_class: type = httpx.TransportError
-    if isinstance(error.__cause__, httpx.TransportError) and not isinstance(error.__cause__, DockyardError):
-        if not (is_in_doubt and isinstance(error.__cause__, NOT_SENT_ERRORS)):
-            httpx_class = type(error.__cause__)
-    elif isinstance(error.__cause__, TimeoutError):
-        httpx_class = httpx.ReadTimeout if is_in_doubt else httpx.ConnectTimeout
-    elif error.code == "peer-unreachable" and not is_in_doubt:
-        httpx_class = httpx.ConnectError
+def to_http_error(
+    error: DockyardError, attempt_errors: Sequence[BaseException], *, is_in_doubt: bool, is_read_only: bool
+) -> DockyardError:
+    """Return the error of a call that got no response. A refused retry does not hide the failure before it.
+
+    Args:
+        error: The error that ended the call: that of an attempt, the breaker, the bulkhead or the deadline.
+        attempt_errors: The errors and cancellations of the attempts, in order.
+        is_in_doubt: Whether the server may have processed an attempt.
+        is_read_only: Whether the call cannot have changed anything.
+    """
+    if error.code == "deadline-exceeded":
+        unsent_class = httpx.ConnectTimeout if attempt_errors else httpx.PoolTimeout
+        return _convert(error, httpx.ReadTimeout if is_in_doubt else unsent_class, is_in_doubt=is_in_doubt)
+
+    failures = [item for item in attempt_errors if isinstance(item, DockyardError)] or [error]
+    classes = [_get_httpx_class(failure, is_in_doubt=is_in_doubt) for failure in failures]
+    if is_in_doubt and not is_read_only:
+        # A caller that catches `ConnectError` would conclude that it can safely repeat the change.
+        classes = [item for item in classes if not issubclass(item, NOT_SENT_ERRORS)]
+
+    httpx_class = classes[-1] if classes else httpx.TransportError
+    return _convert(failures[-1], httpx_class, is_in_doubt=is_in_doubt)
+
+
+def _get_httpx_class(error: DockyardError, *, is_in_doubt: bool) -> type[httpx.RequestError]:
+    """Return the class that httpx would raise for the failure of one attempt."""
+    if error.code == POOL_TIMEOUT:
+        return httpx.PoolTimeout
+    if isinstance(error.__cause__, httpx.RequestError) and not isinstance(error.__cause__, DockyardError):
+        return type(error.__cause__)
+    if isinstance(error.__cause__, TimeoutError):
+        return httpx.ReadTimeout if is_in_doubt else httpx.ConnectTimeout
+    return httpx.TransportError
+
+
+def _convert(error: DockyardError, httpx_class: type, *, is_in_doubt: bool) -> DockyardError:
+    """Convert a failure to an error that `except httpx.TimeoutException` and the like can catch."""
     error_class = _get_error_class(is_in_doubt, httpx_class)
     return error_class(
         error.message, code=error.code, details=error.details, retry_after_seconds=error.retry_after_seconds
@@ -40,4 +70,6 @@ def to_http_error(error: DockyardError, *, is_in_doubt: bool) -> DockyardError:
 @cache
 def _get_error_class(is_in_doubt: bool, httpx_class: type) -> type[DockyardError]:
     kind = HttpInDoubtError if is_in_doubt else HttpNotDeliveredError
-    return type(kind.__name__, (kind, httpx_class), {})
+    if issubclass(kind, httpx_class):
+        return kind
+    return type(httpx_class.__name__, (kind, httpx_class), {})

@@ -4,8 +4,8 @@ import asyncio
 import base64
 import ssl
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, AsyncExitStack, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from types import SimpleNamespace
@@ -15,7 +15,7 @@ import httpx
 import yarl
 
 from dockyard.errors import InDoubtError, UnavailableError
-from dockyard.http.client_errors import to_http_error
+from dockyard.http.client_errors import POOL_TIMEOUT
 from dockyard.network.http_responses import limit_body
 
 IDLE_TIMEOUT_SECONDS = 30.0
@@ -23,14 +23,70 @@ IDLE_TIMEOUT_SECONDS = 30.0
 HEADER_BYTES_MAX = 100 * 1024
 HEADERS_MAX = 256
 CHUNK_BYTES = 16 * 1024
+TIMEOUT_ERRORS: Mapping[str, type[httpx.TimeoutException]] = {
+    "pool": httpx.PoolTimeout,
+    "connect": httpx.ConnectTimeout,
+    "write": httpx.WriteTimeout,
+    "read": httpx.ReadTimeout,
+}
+PROTOCOL_ERRORS = (
+    aiohttp.ClientPayloadError,
+    aiohttp.ClientResponseError,
+    aiohttp.ServerDisconnectedError,
+    aiohttp.http.HttpProcessingError,
+)
 
 
 @dataclass(slots=True)
 class _Exchange:
-    """The progress of one request."""
+    """The progress of one request, with a timer that applies httpx's timeout for the current phase.
+
+    aiohttp has no write timeout, and after a malformed chunk it neither raises an error nor applies its read timeout.
+    """
 
     on_sending: Callable[[], None]
+    timeouts: Mapping[str, float | None]
     is_sent: bool = False
+    phase: str = "connect"
+    timer: asyncio.Timeout | None = None
+
+    @asynccontextmanager
+    async def wait_for_headers(self) -> AsyncIterator[None]:
+        """Run the timer for a block that connects, sends the request and receives the response's headers."""
+        try:
+            async with asyncio.timeout(self.timeouts.get("connect")) as self.timer:
+                yield
+        finally:
+            self.timer = None
+        self.phase = "read"
+
+    def begin(self, phase: str) -> None:
+        """Restart the timer for a phase, or stop it if the phase has no timeout."""
+        if self.timer is None or self.timer.expired():  # aiohttp uploads in a task, which can outlive the wait.
+            return
+
+        self.phase = phase
+        seconds = self.timeouts.get(phase)
+        self.timer.reschedule(None if seconds is None else asyncio.get_running_loop().time() + seconds)
+
+    async def upload(self, stream: httpx.AsyncByteStream) -> AsyncIterator[bytes]:
+        """Yield a request's body in chunks that each have the write timeout. The caller's own pauses have none."""
+        self.begin("produce")
+        async for data in stream:
+            for start in range(0, len(data), CHUNK_BYTES):
+                self.begin("write")
+                yield data[start : start + CHUNK_BYTES]
+            self.begin("produce")
+        self.begin("read")
+
+    async def download(self, content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
+        """Yield a response's body in chunks that each have the read timeout."""
+        while True:
+            async with asyncio.timeout(None if content.is_eof() else self.timeouts.get("read")):
+                chunk = await content.read(CHUNK_BYTES)
+            if not chunk:
+                return
+            yield chunk
 
 
 class _SendError(Exception):
@@ -64,7 +120,7 @@ class HttpClientConnectionPool(httpx.AsyncBaseTransport):
     async def send(
         self, request: httpx.Request, on_sending: Callable[[], None], is_streamed: Callable[[httpx.Response], bool]
     ) -> httpx.Response:
-        """Send an HTTP request once on a pooled connection and receive its response, all within its timeout.
+        """Send an HTTP request once on a pooled connection and receive its response, under httpx's four timeouts.
 
         Args:
             request: The request to send.
@@ -79,21 +135,22 @@ class HttpClientConnectionPool(httpx.AsyncBaseTransport):
         """
         session = self._current = self._current or self._open()
         self._in_flight[session] += 1
-        exchange = _Exchange(on_sending)
+        exchange = _Exchange(on_sending, request.extensions.get("timeout", {}))
+
         async with AsyncExitStack() as cleanup:
             cleanup.push_async_callback(self._release, session)
             with self._translate_errors(session, exchange):
-                async with asyncio.timeout(get_attempt_seconds(request)):
+                async with exchange.wait_for_headers():
                     reply = await cleanup.enter_async_context(await _send(session, request, self._proxy, exchange))
-                    response = _to_response(reply, request)
-                    body = limit_body(reply.content.iter_chunked(CHUNK_BYTES), response.headers, self._bytes_max)
-                    if is_streamed(response):
-                        errors = partial(self._translate_errors, session, exchange)
-                        read_seconds = request.extensions.get("timeout", {}).get("read")
-                        response.stream = _StreamedResponseBody(body, read_seconds, errors, cleanup.pop_all())
-                    else:
-                        response.stream = httpx.ByteStream(b"".join([chunk async for chunk in body]))
-                    return response
+
+                response = _to_response(reply, request)
+                body = limit_body(exchange.download(reply.content), response.headers, self._bytes_max)
+                if is_streamed(response):
+                    errors = partial(self._translate_errors, session, exchange)
+                    response.stream = _StreamedResponseBody(body, errors, cleanup.pop_all())
+                else:
+                    response.stream = httpx.ByteStream(b"".join([chunk async for chunk in body]))
+                return response
 
     async def aclose(self) -> None:
         """Close all HTTP connections of the pool, including those in use."""
@@ -110,13 +167,14 @@ class HttpClientConnectionPool(httpx.AsyncBaseTransport):
         except (aiohttp.InvalidURL, aiohttp.NonHttpUrlClientError) as error:
             raise httpx.UnsupportedProtocol(f"a request to {self._peer} needs a valid http or https URL") from error
         except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError, _SendError) as error:
-            cause = error.__cause__ if isinstance(error, _SendError) else error
+            cause = _to_httpx_error(error.__cause__ if isinstance(error, _SendError) else error, exchange)
             if not exchange.is_sent:
-                message = f"cannot connect to {self._peer}: {_describe(cause)}"
-                raise UnavailableError(message, code="peer-unreachable") from cause
+                code = POOL_TIMEOUT if isinstance(cause, httpx.PoolTimeout) else "peer-unreachable"
+                raise UnavailableError(f"cannot connect to {self._peer}: {cause}", code=code) from cause
+
             if session is self._current:
                 self._current = None
-            raise InDoubtError(f"no complete response from {self._peer}: {_describe(cause)}") from cause
+            raise InDoubtError(f"no complete response from {self._peer}: {cause}") from cause
         except ValueError as error:
             raise httpx.LocalProtocolError(f"the request to {self._peer} has an invalid method or header") from error
 
@@ -133,34 +191,30 @@ class _StreamedResponseBody(httpx.AsyncByteStream):
     """A streamed HTTP response body that releases its connection when it is closed."""
 
     chunks: AsyncIterator[bytes]
-    read_seconds: float | None
     translate_errors: Callable[[], AbstractContextManager[None]]
     cleanup: AsyncExitStack
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        try:
-            with self.translate_errors():
-                while chunk := await self._read():
-                    yield chunk
-        except InDoubtError as error:
-            raise to_http_error(error, is_in_doubt=True) from error
+        with self.translate_errors():
+            async for chunk in self.chunks:
+                yield chunk
 
     async def aclose(self) -> None:
         await self.cleanup.aclose()
-
-    async def _read(self) -> bytes:
-        # After a malformed chunk, aiohttp neither raises an error nor applies its own read timeout.
-        async with asyncio.timeout(self.read_seconds):
-            return await anext(self.chunks, b"")
 
 
 def _open_session(connections_max: int, verify: ssl.SSLContext) -> aiohttp.ClientSession:
     """Open a session that leaves cookies, default headers and decoding to httpx, and retries to the call policy."""
     tracing = aiohttp.TraceConfig()
+    tracing.on_connection_queued_start.append(partial(_begin_phase, "pool"))
+    tracing.on_connection_queued_end.append(partial(_begin_phase, "connect"))
     tracing.on_request_headers_sent.append(_record_sending)
+    tracing.on_request_headers_sent.append(partial(_begin_phase, "read"))
     tracing.on_request_chunk_sent.append(_record_sending)
+
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=connections_max, keepalive_timeout=IDLE_TIMEOUT_SECONDS, ssl=verify),
+        timeout=aiohttp.ClientTimeout(),
         cookie_jar=aiohttp.DummyCookieJar(),
         skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
         auto_decompress=False,
@@ -170,6 +224,10 @@ def _open_session(connections_max: int, verify: ssl.SSLContext) -> aiohttp.Clien
         middlewares=[_send_once],
         trace_configs=[tracing],
     )
+
+
+async def _begin_phase(phase: str, _session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
+    context.trace_request_ctx.begin(phase)
 
 
 async def _record_sending(_session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
@@ -187,28 +245,37 @@ async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandler
 async def _send(
     session: aiohttp.ClientSession, request: httpx.Request, proxy: httpx.Proxy | None, exchange: _Exchange
 ) -> aiohttp.ClientResponse:
-    timeouts, encoding = request.extensions.get("timeout", {}), request.headers.encoding
+    encoding = request.headers.encoding
     headers = [
         (name.decode(encoding), value.decode(encoding))
         for name, value in request.headers.raw
         if name.lower() != b"transfer-encoding"  # aiohttp adds it to a body of unknown length.
     ]
+
     proxy_headers = proxy.headers.multi_items() if proxy else []
     if proxy and proxy.raw_auth:
         proxy_headers.append(("Proxy-Authorization", f"Basic {base64.b64encode(b':'.join(proxy.raw_auth)).decode()}"))
     is_tunnelled = request.url.scheme == "https"
+
     return await session.request(
         request.method,
         yarl.URL(str(request.url), encoded=True).with_user(None),  # httpx has put the user into a header.
         headers=headers if is_tunnelled else headers + proxy_headers,
-        data=(await request.aread() or None) if isinstance(request.stream, httpx.ByteStream) else request.stream,
+        data=await _get_body(request, exchange),
         allow_redirects=False,
-        timeout=aiohttp.ClientTimeout(connect=timeouts.get("connect"), sock_read=timeouts.get("read")),
         server_hostname=request.extensions.get("sni_hostname"),
         proxy=str(proxy.url) if proxy else None,
         proxy_headers=proxy_headers,
         trace_request_ctx=exchange,
     )
+
+
+async def _get_body(request: httpx.Request, exchange: _Exchange) -> AsyncIterator[bytes] | bytes | None:
+    if isinstance(request.stream, httpx.ByteStream) and len(await request.aread()) <= CHUNK_BYTES:
+        return request.content or None  # It fits into the send buffer, so writing it never waits.
+
+    assert isinstance(request.stream, httpx.AsyncByteStream), "httpx.AsyncClient refuses any other body"
+    return exchange.upload(request.stream)
 
 
 def _to_response(reply: aiohttp.ClientResponse, request: httpx.Request) -> httpx.Response:
@@ -221,12 +288,21 @@ def _to_response(reply: aiohttp.ClientResponse, request: httpx.Request) -> httpx
     )
 
 
-def get_attempt_seconds(request: httpx.Request) -> float | None:
-    """Return the limit for a whole attempt: the read timeout, or the write timeout of an upload if that is longer."""
-    timeouts = request.extensions.get("timeout", {})
-    has_body = request.headers.get("Content-Length", "0") != "0" or "Transfer-Encoding" in request.headers
-    limits = [timeouts.get("read"), timeouts.get("write") if has_body else 0]
-    return None if None in limits else max(limits)
+def _to_httpx_error(error: BaseException | None, exchange: _Exchange) -> httpx.TransportError:
+    """Convert an error of aiohttp or of the timer to the one that httpx's own transport would raise."""
+    error_class: type[httpx.TransportError]
+    if isinstance(error, TimeoutError):
+        error_class = TIMEOUT_ERRORS.get(exchange.phase, httpx.WriteTimeout)
+    elif isinstance(error, aiohttp.ClientHttpProxyError):
+        error_class = httpx.ProxyError
+    elif not exchange.is_sent:
+        error_class = httpx.ConnectError
+    else:
+        error_class = httpx.RemoteProtocolError if isinstance(error, PROTOCOL_ERRORS) else httpx.ReadError
+
+    converted = error_class(_describe(error))
+    converted.__cause__ = error
+    return converted
 
 
 def _describe(error: BaseException | None) -> str:

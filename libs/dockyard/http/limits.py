@@ -17,6 +17,7 @@ from dockyard.http.connection_memory import CONNECTION_KEY, MeteredConnection
 from dockyard.http.json_bodies import may_be_json
 from dockyard.http.matched_route import is_probe
 from dockyard.http.problem_details import BODY_TOO_LARGE, problem_response, to_problem_response
+from dockyard.request.client_address import address_key
 from dockyard.request.memory_budget import MIB, MemoryBudget, Reservation
 from dockyard.request.metadata import REQUEST_METADATA_EXTENSION, ClientDisconnectFlag, RequestMetadata
 from dockyard.telemetry import metrics
@@ -77,7 +78,7 @@ class RequestLimitsMiddleware:
 
     def _create_reservation(self, scope: Scope) -> Reservation:
         # The token is not verified yet. A request with a false one is rejected before it has held its memory for long.
-        address = scope["client"][0] if scope.get("client") else ""
+        address = address_key(scope["client"][0]) if scope.get("client") else ""
         if is_probe(scope):
             return Reservation(self._probes, address)
         header = next((value for name, value in scope["headers"] if name == b"authorization"), b"")

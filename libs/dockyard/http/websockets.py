@@ -16,6 +16,7 @@ from dockyard.clock import SystemClock
 from dockyard.errors import OverloadedError
 from dockyard.http.connection_memory import CONNECTION_KEY, CONNECTION_OVERHEAD_BYTES, HttpConnectionLimiter
 from dockyard.http.problem_details import problem_response, to_problem_response
+from dockyard.request.client_address import address_key
 from dockyard.request.memory_budget import (
     HEADER_OVERHEAD_BYTES,
     LARGE_REQUEST_BYTES,
@@ -178,7 +179,8 @@ class _Session:
         self._timeout_seconds = timeout_seconds
         self._connection: MeteredWebSocket = scope["state"].pop(CONNECTION_KEY)
         self._connection.has_session = True
-        address = scope["client"][0] if scope.get("client") else ""
+
+        address = address_key(scope["client"][0]) if scope.get("client") else ""
         self._reservation = Reservation(budget, address)
         header_bytes = sum(len(name) + len(value) + HEADER_OVERHEAD_BYTES for name, value in scope["headers"])
         self._size = CONNECTION_OVERHEAD_BYTES + REQUEST_OVERHEAD_BYTES + header_bytes + len(scope["query_string"])

@@ -107,7 +107,7 @@ def start_action_key_purge(context: FrameworkContext) -> PurgeTask:
 def start_purge(context: FrameworkContext, kind: str, steps: PurgeSteps) -> PurgeTask:
     """Add a task that deletes one kind of record."""
     task = PurgeTask(kind, steps, context.clock, context.settings.purge_interval_seconds)
-    context.add_task(task.run)
+    context.add_poller(task.run)
     return task
 
 

@@ -229,7 +229,7 @@ class JobQueue:
         self._wakeup = asyncio.Event()
         self._upkeep_at = -math.inf
         self._suspects = context.get(Suspects)
-        context.add_task(self.run)
+        context.add_poller(self.run)
         context.on_drain(self._drain)
         context.time_hooks.append(self.wake)
 

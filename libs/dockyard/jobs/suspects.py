@@ -85,7 +85,7 @@ class Suspects:
         self._has_ended = asyncio.Event()
         self._handed_over: tuple[str, ...] = ()
 
-        context.add_task(partial(retry_forever, self._store_when_ended, context.clock, "ending attempts", {}))
+        context.add_poller(partial(retry_forever, self._store_when_ended, context.clock, "ending attempts", {}))
         context.on_drain(self._drain)
 
     @asynccontextmanager

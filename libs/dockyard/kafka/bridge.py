@@ -117,7 +117,7 @@ class KafkaBridge:
 
         check_settings(self._settings())
         for topic, handlers in self._imports.items():
-            context.add_task(KafkaReader(self._settings(), Importer(context, topic, handlers), context.clock).run)
+            context.add_poller(KafkaReader(self._settings(), Importer(context, topic, handlers), context.clock).run)
 
     def _open_writer(self, context: FrameworkContext) -> "KafkaWriter":
         from dockyard.kafka.client import KafkaWriter  # noqa: PLC0415  (as in `_start`)

@@ -93,7 +93,7 @@ class KafkaWriter:
         self._config = _config(settings) | PRODUCER_CONFIG
         self._producer = Producer(self._config)
         self._clock = context.clock
-        context.add_task(self.run)
+        context.add_poller(self.run)
 
     async def run(self) -> None:
         """Serve the reports of deliveries until cancelled, and replace the producer after a fatal error."""

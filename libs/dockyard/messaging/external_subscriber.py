@@ -11,8 +11,6 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from opentelemetry.context import Context
-
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import HandlerTimeoutError, InDoubtError, UnavailableError, check_timeout
 from dockyard.handlers.signatures import check_handler, name_of
@@ -135,11 +133,11 @@ class ExternalSubscriber:
         if (seconds := min(subscription.timeout_seconds, deadline - self._context.clock.monotonic())) <= 0:
             raise UnavailableError("the message's lease ended before its delivery began")
         fill_defaults(payload)
-        # An untraced event has a placeholder, which would turn tracing off in the outside system too.
+        # A load generator's event has a placeholder, which would turn tracing off in the outside system too.
         traceparent = event.traceparent if parse_trace_id(event.traceparent) else ""
         time = datetime.fromisoformat(event.time)
         delivery = Delivery(event.id, event.subject, event.type, event.source, time, traceparent)
-        with use_context(restore_context(traceparent) if traceparent else Context()):
+        with use_context(restore_context(traceparent)):
             work = partial(subscription.handler, delivery, payload)
             invocation = Invocation(name_of(subscription.handler), work, seconds)
         await run_handler(self._context.settings, None, invocation)

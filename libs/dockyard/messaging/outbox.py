@@ -76,7 +76,7 @@ class Publisher:
                 context.clock,
                 lambda: context.membership.is_leader("relay"),
             )
-            context.add_task(self._relay.run)
+            context.add_poller(self._relay.run)
 
     def wake_relay(self) -> None:
         """Publish events that were committed outside a unit of work, as by `COMMIT PREPARED`."""

@@ -106,12 +106,12 @@ class ServiceMessaging:
                 is_grouped=_is_grouped(topic, subscriptions),
                 external=external,
             )
-            context.add_task(consumer.run)
+            context.add_poller(consumer.run)
 
         queues = {KIND_PREFIX + topic.consumer_group(self._service): topic for topic in self.subscriptions}
         queues |= {queue: item.selector.topic for queue, item in self.external.items()}
         if queues:
-            context.add_task(partial(context.get(QueueLag).run, broker, queues))
+            context.add_poller(partial(context.get(QueueLag).run, broker, queues))
 
 
 def _is_grouped(topic: Topic, subscriptions: Sequence[Subscription]) -> bool:
@@ -137,5 +137,5 @@ async def _open_broker(
     broker = RedisStreamsBroker.open(context.settings.redis_url, context.settings.redis_namespace, topic_count)
     context.lifecycle.exit_stack.push_async_callback(broker.close)
     await broker.check(context.name, groups_by_stream)
-    context.add_task(partial(check_dependency, "redis", broker.ping, context.clock))
+    context.add_poller(partial(check_dependency, "redis", broker.ping, context.clock))
     return broker

@@ -61,8 +61,9 @@ def process_spans(group: str, deliveries: Sequence[DeliveredEvent]) -> Iterator[
 
 def _start_process_span(group: str, delivery: DeliveredEvent) -> DeliveredEvent:
     span = _start_span("process", "process", SpanKind.CONSUMER, delivery)
-    if not span.is_recording():
-        return delivery
+    if span.get_span_context().is_remote:  # The event's trace is not sampled, so the span has the publisher's ids.
+        return replace(delivery, span=span)
+
     span.set_attribute(names.MESSAGING_GROUP, group)
     return replace(delivery, traceparent=format_traceparent(span), span=span)
 

@@ -17,7 +17,7 @@ from dockyard.handlers.watchdog import Invocation
 from dockyard.idempotency.barrier import BarrierClaimRequest, BarrierKey, Operation, check_key
 from dockyard.idempotency.fingerprints import fingerprint_of, with_http_digest
 from dockyard.participant.action import Action
-from dockyard.telemetry.tracing import current_traceparent, use_context
+from dockyard.telemetry.tracing import current_traceparent, leave_polling, use_context
 from dockyard.transaction import Transaction
 from dockyard.v1 import participant_pb2
 
@@ -115,7 +115,7 @@ class ActionCommand:
         """Return the invocation of the function `name` for this command. `work` gets the command's `Transaction`."""
 
         async def run_in_trace() -> R:
-            with use_context(self.trace_context):
+            with use_context(self.trace_context), leave_polling():
                 return await work(Transaction(unit, self.transaction_id, self.step, self.mode, current_traceparent()))
 
         return Invocation(name, run_in_trace, timeout_seconds, self.variables)

@@ -265,8 +265,8 @@ def _request_metadata(command: participant_pb2.Command) -> RequestMetadata:
     attempt = max(command.attempt, 1)
     if command.operation != participant_pb2.OPERATION_DO:
         return RequestMetadata(priority=Priority.CRITICAL, attempt=attempt)
-    deadline_at = MONOTONIC() + command.time_left_ms / 1000 if command.time_left_ms else math.inf
-    return RequestMetadata(deadline_at, attempt=attempt)
+    seconds = command.time_left_ms / 1000 if command.time_left_ms else math.inf
+    return RequestMetadata(MONOTONIC() + seconds, attempt=attempt, step_timeout_seconds=seconds)
 
 
 def validate_command(command: participant_pb2.Command) -> None:

@@ -238,7 +238,7 @@ class ParticipantRuntime:
         self.actions: dict[str, RegisteredAction[Any, Any]] = {}
         self.holds = HoldResolver(context, self.execute)
         backlog = (HOLDS_BACKLOG, PREPARED_TRANSACTIONS_BACKLOG)
-        context.add_task(BacklogMonitor(context.database, backlog, context.clock).run)
+        context.add_poller(BacklogMonitor(context.database, backlog, context.clock).run)
         context.get(start_key_purge)
         context.get(start_action_key_purge)
         context.get(start_transaction_purge)

@@ -6,6 +6,7 @@ retries them itself, with `retry_forever`. See ADR 26.
 """
 
 import asyncio
+import inspect
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
@@ -120,8 +121,10 @@ def assign_task_names(tasks: Sequence[BackgroundTask]) -> Mapping[str, Backgroun
     """
     tasks_by_name: dict[str, BackgroundTask] = {}
     counts: Counter[str] = Counter()
+
     for target in tasks:
-        function = target.func if isinstance(target, partial) else target
+        original = inspect.unwrap(target)
+        function = original.func if isinstance(original, partial) else original
         owner = getattr(function, "__self__", None)
         kind = (
             getattr(function, "__name__", "task")

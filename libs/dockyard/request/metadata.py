@@ -67,6 +67,7 @@ class RequestMetadata(msgspec.Struct, frozen=True):
         caller: The authenticated user or service, or None. It is not propagated to other services.
         has_idempotency_key: True if the request's route declares `IdempotencyKey`.
         release_default_quota: Undoes the count against the default rate limit, or is None. For the framework's use.
+        step_timeout_seconds: The timeout of the saga step that has set `deadline`, or infinity if a client has set it.
     """
 
     deadline: float = math.inf
@@ -76,6 +77,7 @@ class RequestMetadata(msgspec.Struct, frozen=True):
     caller: Caller | None = None
     release_default_quota: Callable[[], Awaitable[None]] | None = None
     has_idempotency_key: bool = False
+    step_timeout_seconds: float = math.inf
 
     @property
     def remaining_seconds(self) -> float:

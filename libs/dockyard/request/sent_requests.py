@@ -59,6 +59,11 @@ def begin_request() -> Callable[[], None]:
     return lambda: requests.tasks.remove(task)
 
 
+def is_in_outside_call() -> bool:
+    """Return whether the function of an external action or step is running."""
+    return _current.get() is not None
+
+
 def should_leave_wait_to_saga() -> bool:
     """Return whether a client must not obey `Retry-After` by itself, because an abort could not end that wait."""
     requests = _current.get()

@@ -24,6 +24,7 @@ from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.matched_route import get_matched_route, route_path
 from dockyard.http.problem_details import IDEMPOTENCY_KEY, build_error_headers, to_problem_response
 from dockyard.request.caller import Caller, ClientKey
+from dockyard.request.client_address import address_key
 from dockyard.request.metadata import Priority, current_request, record_command_replays, set_request_metadata
 from dockyard.resilience.admission import AdmissionController, ReplayCheck, ReplayCheckBudget
 from dockyard.resilience.default_rate_limit import DefaultRateLimit, release_default_quota
@@ -168,7 +169,7 @@ def install_early_rejection(app: FastAPI, operations: Collection[str], *, pass_r
 
 
 async def identify_client(request: HTTPConnection) -> str | None:
-    """Return the id of a request's caller, or else the client's IP address, which a trusted proxy may have forwarded.
+    """Return the id of a request's caller, or else the key of its IP address, which a proxy may have forwarded.
 
     Return None if an `access_rule` has yet to identify the caller.
     """
@@ -179,7 +180,7 @@ async def identify_client(request: HTTPConnection) -> str | None:
             await identify(request)
     caller: Caller | None = request.scope.get(CALLER_KEY)
     address = request.client.host if request.client else ""
-    return caller.id if caller else address
+    return caller.id if caller else address_key(address)
 
 
 def rate_limit(
@@ -205,9 +206,11 @@ def rate_limit(
         policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
             A function is called for each request, so it can read the service's settings.
         key: A dependency with annotated parameters, which returns the identity to limit by. Defaults to `Caller.id`,
-            or else the client's IP address. Behind a proxy, let the server trust its forwarded headers.
+            or else the client's IPv4 address or IPv6 /64 network (`dockyard.request.address_key`). Behind a proxy,
+            let the server trust its forwarded headers.
         redis: A client of `redis.asyncio`. All processes that use its database share each policy's quota. Defaults to
             the service's Redis, if there is one. A client needs one event loop, so test in `with TestClient(app)`.
+            Its `socket_timeout` applies. Without one, Redis counts as down after 1 to 4 seconds without a result.
 
     Raises:
         ValueError: The policy cannot be parsed.

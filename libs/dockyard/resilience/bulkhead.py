@@ -4,8 +4,11 @@ See Nygard, "Release It!", and docs/patterns.md.
 """
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
-from dockyard.errors import OverloadedError, UnavailableError
+from dockyard.errors import DEFAULT_RETRY_AFTER_SECONDS, OverloadedError
+from dockyard.http.client_errors import POOL_TIMEOUT
 from dockyard.request.metadata import Priority, current_request
 
 # A waiting call costs a few kilobytes.
@@ -13,12 +16,7 @@ WAITING_MAX = 4096
 
 
 class Bulkhead:
-    """A bulkhead: an async context manager that limits concurrent calls to one dependency and queues the rest.
-
-    Raises:
-        OverloadedError: On entry, if the queue is full or a sheddable request would have to wait.
-        UnavailableError: On entry, if the request expired while it waited.
-    """
+    """A bulkhead, which limits concurrent calls to one dependency and queues the rest."""
 
     def __init__(self, peer: str, calls_max: int, waiting_max: int = WAITING_MAX) -> None:
         self._peer = peer
@@ -26,22 +24,38 @@ class Bulkhead:
         self._waiting = 0
         self._waiting_max = waiting_max
 
-    async def __aenter__(self) -> None:
-        if not self._slots.locked():
+    @asynccontextmanager
+    async def slot(self, timeout_seconds: float | None = None) -> AsyncIterator[None]:
+        """Hold a slot for a block, after a wait of at most `timeout_seconds`.
+
+        Raises:
+            OverloadedError: If the queue is full, the wait times out, or a sheddable request would have to wait.
+            UnavailableError: If the request expired while it waited.
+        """
+        must_wait = self._slots.locked()
+        if must_wait:
+            await self._wait_for_slot(timeout_seconds)
+        else:
             await self._slots.acquire()
-            return
+
+        try:
+            if must_wait:
+                current_request().raise_if_expired()
+            yield
+        finally:
+            self._slots.release()
+
+    async def _wait_for_slot(self, timeout_seconds: float | None) -> None:
         if self._waiting >= self._waiting_max or current_request().priority is Priority.SHEDDABLE:
-            raise OverloadedError(f"too many calls to {self._peer} are in flight; retry later", retry_after_seconds=1.0)
+            message = f"too many calls to {self._peer} are in flight; retry later"
+            raise OverloadedError(message, retry_after_seconds=DEFAULT_RETRY_AFTER_SECONDS)
+
         self._waiting += 1
         try:
-            await self._slots.acquire()
+            async with asyncio.timeout(timeout_seconds):
+                await self._slots.acquire()
+        except TimeoutError as error:
+            message = f"no connection to {self._peer} became free within {timeout_seconds} seconds; retry later"
+            raise OverloadedError(message, code=POOL_TIMEOUT) from error
         finally:
             self._waiting -= 1
-        try:
-            current_request().raise_if_expired()
-        except UnavailableError:
-            self._slots.release()
-            raise
-
-    async def __aexit__(self, *_: object) -> None:
-        self._slots.release()

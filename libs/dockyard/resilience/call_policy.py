@@ -3,11 +3,15 @@
 See docs/patterns.md and ADR 9.
 """
 
-from collections.abc import Awaitable, Callable, Hashable
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import TypeVar
 
 from dockyard.clock import Clock, SystemClock
 from dockyard.request.metadata import Priority, current_request
+from dockyard.request.time_limits import TimeLimit
 from dockyard.resilience.bulkhead import Bulkhead
 from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.failure_classification import as_failure
@@ -70,11 +74,25 @@ class CallPolicy:
         Raises:
             UnavailableError: If the breaker is open or the bulkhead is full. `work` did not run.
         """
-        if current_request().priority is Priority.CRITICAL:
+        async with self.admit(breaker_key, limit=None):
             return await work()
-        self._breaker.check()  # Fail fast instead of waiting for a slot first.
-        async with self._bulkhead:
-            return await self._breaker.call(work, breaker_key)
+
+    @asynccontextmanager
+    async def admit(
+        self, breaker_key: Hashable, limit: TimeLimit | None, pool_timeout_seconds: float | None = None
+    ) -> AsyncIterator[Callable[[], None]]:
+        """Hold a slot and the breaker's outcome for a block. Yield a function that reports the start of a response.
+
+        `limit` describes the call's deadline to the breaker, and does not enforce it.
+        """
+        if current_request().priority is Priority.CRITICAL:
+            yield lambda: None
+            return
+
+        self._breaker.check_admission(breaker_key)  # Fail fast instead of waiting for a slot first.
+        async with self._bulkhead.slot(pool_timeout_seconds):
+            with self._breaker.admit(breaker_key, limit) as call:
+                yield partial(self._breaker.report_response, call)
 
     async def call(
         self,
@@ -84,23 +102,38 @@ class CallPolicy:
         attempts_max: int,
         timeout_seconds: float,
         breaker_key: Hashable = None,
+        hold: AsyncExitStack | None = None,
+        pool_timeout_seconds: float | None = None,
+        max_total_delay_seconds: float = math.inf,
     ) -> R:
         """Run a call to a dependency with retries, through the bulkhead and the circuit breaker.
 
         A critical request bypasses the bulkhead and the breaker. The current request's deadline applies if it is
         earlier than the timeout. See `call_with_retries` for the arguments and errors, and `CircuitBreaker.call` for
-        `breaker_key`.
+        `breaker_key`. Without a key, the attempts of this call count once. Each attempt waits at most
+        `pool_timeout_seconds` in the bulkhead.
+
+        With `hold`, the successful attempt keeps its slot until that stack exits, for example after a response's body.
+        The breaker then counts the error with which the stack exits, or else a success.
         """
+        key = object() if breaker_key is None else breaker_key
+        limit = self._describe_deadline(timeout_seconds)
 
         async def counted_attempt() -> R:
             try:
-                return await self.attempt(work, breaker_key)
+                async with AsyncExitStack() as admission:
+                    report_response = await admission.enter_async_context(self.admit(key, limit, pool_timeout_seconds))
+                    result = await work()
+                    if hold is not None:
+                        report_response()
+                        hold.push_async_exit(admission.pop_all())
+                return result
             except Exception as error:
                 if as_failure(error):
                     self._failed_calls.inc()
                 raise
 
-        return await self._retry(counted_attempt, idempotent, attempts_max, timeout_seconds)
+        return await self._retry(counted_attempt, idempotent, attempts_max, timeout_seconds, max_total_delay_seconds)
 
     async def read(self, work: Callable[[], Awaitable[R]], timeout_seconds: float) -> R:
         """Run a read-only call through the bulkhead and the circuit breaker, with retries, and hedge it if it is slow.
@@ -108,9 +141,14 @@ class CallPolicy:
         If the current request is itself a retry, there is one attempt, so that retries do not multiply along a chain.
         """
         attempts_max = READ_ATTEMPTS_MAX if current_request().attempt == 1 else 1
-        return await self._retry(
-            lambda: self._read_hedger.run(lambda: self.attempt(work)), True, attempts_max, timeout_seconds
-        )
+        breaker_key = object()  # All attempts and hedges count once.
+        limit = self._describe_deadline(timeout_seconds)
+
+        async def attempt() -> R:
+            async with self.admit(breaker_key, limit):
+                return await work()
+
+        return await self._retry(lambda: self._read_hedger.run(attempt), True, attempts_max, timeout_seconds)
 
     async def command(self, work: Callable[[], Awaitable[R]]) -> R:
         """Send an action command, and send it a second time (hedge it) if it is slow and the retry budget allows.
@@ -120,14 +158,26 @@ class CallPolicy:
         """
         return await self._command_hedger.run(work)
 
+    def _describe_deadline(self, timeout_seconds: float) -> TimeLimit:
+        """Return the limit that ends a call first: its own timeout, or the current request's deadline."""
+        if timeout_seconds <= self.seconds_left:
+            return TimeLimit.after(timeout_seconds, timeout_seconds)
+        return TimeLimit.after(self.seconds_left, current_request().step_timeout_seconds)
+
     async def _retry(
-        self, work: Callable[[], Awaitable[R]], idempotent: bool, attempts_max: int, timeout_seconds: float
+        self,
+        work: Callable[[], Awaitable[R]],
+        idempotent: bool,
+        attempts_max: int,
+        timeout_seconds: float,
+        max_total_delay_seconds: float = math.inf,
     ) -> R:
         return await call_with_retries(
             work,
             idempotent=idempotent,
             attempts_max=attempts_max,
             timeout_seconds=min(timeout_seconds, self.seconds_left),
+            max_total_delay_seconds=max_total_delay_seconds,
             budget=self._budget,
             clock=self._clock,
         )

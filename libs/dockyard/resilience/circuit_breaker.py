@@ -5,35 +5,34 @@ trial call. This module adds what it lacks in each state:
 
 - Closed: a sliding window also opens the breaker, if too many calls fail between successful ones.
 - Open: the period is measured on the monotonic clock. pybreaker reads the wall clock, which can jump.
-- Half-open: only one trial call passes. pybreaker would let all concurrent tasks be trials.
+- Half-open: one trial call passes at a time. pybreaker would let all concurrent tasks be trials.
 
 See docs/patterns/circuit-breaker.md.
 """
 
 import asyncio
+import functools
+import inspect
 import math
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Hashable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
-import httpx
 import pybreaker
-from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
+from pybreaker import STATE_CLOSED, STATE_OPEN
 
 from dockyard.clock import Clock, SystemClock
-from dockyard.db.transaction_guard import is_refused_by_transaction
-from dockyard.errors import DockyardError, OverloadedError, UnavailableError
-from dockyard.resilience.failure_classification import (
-    INVALID_REQUEST_ERRORS,
-    PASSED_ON,
-    as_failure,
-    requested_wait_seconds,
-)
+from dockyard.errors import UnavailableError
+from dockyard.request.metadata import current_request
+from dockyard.request.time_limits import TimeLimit
+from dockyard.resilience.breaker_call import BreakerCall, target_of
+from dockyard.resilience.failure_classification import PASSED_ON, requested_wait_seconds
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 
+P = ParamSpec("P")
 R = TypeVar("R")
 
 log = get_logger(__name__)
@@ -42,11 +41,12 @@ log = get_logger(__name__)
 class CircuitBreaker:
     """A circuit breaker that fails calls to one dependency fast after too many of them have failed.
 
-    Create one for each dependency, and share it: `await breaker.call(lambda: fetch(url))`. It needs no `Service`.
+    Create one for each dependency, and share it. Decorate an async function with `@breaker`, or write
+    `await breaker.call(lambda: fetch(url))`. It needs no `Service`.
 
     Every exception counts as a failure, except a rejection: `RejectedError` and the like, an `httpx.HTTPStatusError`
     such as 404 or 429, and the classes in `BreakerConfig.exclude`. Put the timeout inside the call, because a call that
-    is cancelled in its first second is not counted. The open breaker's error passes on a failure's `Retry-After`.
+    its caller cancels is not counted. The open breaker's error passes on a failure's `Retry-After`.
 
     Args:
         peer: The dependency's name in errors and metrics.
@@ -57,13 +57,17 @@ class CircuitBreaker:
     def __init__(self, peer: str, config: "BreakerConfig | None" = None, clock: Clock | None = None) -> None:
         if not isinstance(config, BreakerConfig | None):
             raise TypeError(f"the circuit breaker for {peer} needs a `BreakerConfig`, not {type(config).__name__}")
+
         self._peer = peer
         self._config = config or BreakerConfig()
         self._clock = clock or SystemClock()
         self._window = _CallOutcomeWindow(self._config)
         self._listener = _BreakerStateListener(peer, self._clock, self._window)
         self._excluded = tuple(self._config.exclude)
-        self._trial_running = False
+
+        self._latest_trial: BreakerCall | None = None  # None once it has ended.
+        self._failed_trials = _FailedTrials(self._config.calls_max)
+        self._recoveries = 0
         self._asked_to_wait_until = -math.inf
         # The keys of the calls that have failed since the last success.
         self._failing_keys: set[Hashable] = set()
@@ -109,32 +113,118 @@ class CircuitBreaker:
         """
         if not callable(work):
             raise TypeError("pass a function, which an open breaker need not call: `breaker.call(lambda: fetch(url))`")
-        self.check()
-        is_trial = self._trial_running = self.state == STATE_HALF_OPEN
-        started_at = self._clock.monotonic()
+
+        with self.admit(key):
+            return await work()
+
+    def __call__(self, function: Callable[P, Awaitable[R]]) -> Callable[P, Coroutine[Any, Any, R]]:
+        """Decorate an async function or method, so that each of its calls goes through the circuit breaker.
+
+        Raises:
+            TypeError: If the function is synchronous or a generator.
+        """
+
+        async def guarded(*args: P.args, **kwargs: P.kwargs) -> R:
+            return await self.call(lambda: function(*args, **kwargs))
+
+        if not inspect.iscoroutinefunction(function):
+            raise TypeError(
+                f"the circuit breaker for {self._peer} decorates only an `async def` without `yield`, not {function!r};"
+                " use `breaker.call` for each awaited call, with `asyncio.to_thread` for blocking code"
+            )
+
+        functools.update_wrapper(guarded, function)
+        return guarded
+
+    @contextmanager
+    def admit(self, key: Hashable = None, limit: TimeLimit | None = None) -> Iterator[BreakerCall]:
+        """Treat a block as one call. `limit` describes its deadline, and defaults to that of the current request."""
+        call = self._begin(key, limit)
         healthy: bool | None = None
+
         try:
-            result = await work()
-            healthy = self._clock.monotonic() - started_at <= self._config.slow_seconds
-            return result
+            yield call
+            healthy = not self._is_slow(call)
         except (Exception, asyncio.CancelledError) as error:
-            seconds = self._clock.monotonic() - started_at
-            healthy = isinstance(error, self._excluded) or _is_healthy(error, seconds)
+            healthy = isinstance(error, self._excluded) or call.shows_health(error)
             if healthy is False and (wait_seconds := requested_wait_seconds(error)):
                 self._asked_to_wait_until = self._clock.monotonic() + wait_seconds
             raise
         finally:
-            if is_trial:
-                self._trial_running = False
-                if healthy is not None:
-                    self._tell_pybreaker(key, healthy)
-            elif healthy is not None and self._circuit.current_state == STATE_CLOSED:
-                self._record(object() if key is None else key, healthy)
+            self._end(call, healthy)
+
+    def report_response(self, call: BreakerCall) -> None:
+        """Note that a call has only its body left to read. That decides a trial, because a stream may never end."""
+        call.responded_at = self._clock.monotonic()
+        if call.is_trial:
+            self._end(call, healthy=not self._is_slow(call))
+            call.is_trial = False
+            call.recoveries = self._recoveries
 
     def check(self) -> None:
         """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
-        if self.state == STATE_OPEN or self._trial_running:
+        if self.state == STATE_OPEN or self._latest_trial is not None:
             raise self._open_error()
+
+    def check_admission(self, key: Hashable) -> None:
+        """Raise `UnavailableError` if the circuit breaker would now refuse a call with this key."""
+        if self.state == STATE_OPEN and not self._failed_trials.allows_extra_trial(key):
+            raise self._open_error()
+
+        if self._failed_trials.is_paused(key, self._clock.monotonic()):
+            raise self._open_error()
+
+        # A trial that hangs must not hide a recovery.
+        trial = self._latest_trial
+        if trial is not None and self._clock.monotonic() < trial.started_at + self._config.open_seconds:
+            raise self._open_error()
+
+    def _begin(self, key: Hashable, limit: TimeLimit | None) -> BreakerCall:
+        self.check_admission(key)
+
+        now = self._clock.monotonic()
+        request = current_request()
+        limit = limit or TimeLimit.after(request.deadline - now, request.step_timeout_seconds)
+        call = BreakerCall(key, limit, now, self._recoveries)
+
+        if self._circuit.current_state != STATE_CLOSED:
+            self._end_open_period()
+            call.is_trial = True
+            self._latest_trial = call
+        return call
+
+    def _end(self, call: BreakerCall, healthy: bool | None) -> None:
+        if call.recoveries != self._recoveries:
+            return  # The call belongs to an outage that is over.
+
+        if call.is_trial:
+            self._end_trial(call, healthy)
+        elif healthy is not None and self._circuit.current_state == STATE_CLOSED:
+            self._record(call.key, healthy)
+
+    def _end_trial(self, call: BreakerCall, healthy: bool | None) -> None:
+        """Close the breaker if any trial succeeds, and reopen it if the latest trial fails."""
+        if healthy:
+            self._latest_trial = None
+            self._failed_trials = _FailedTrials(self._config.calls_max)
+            self._recoveries += 1
+            self._end_open_period()
+            self._tell_pybreaker(call.key, healthy)
+        elif call is self._latest_trial:
+            self._latest_trial = None
+            if healthy is False:
+                self._failed_trials.add(call.key)
+                self._tell_pybreaker(call.key, healthy)
+        elif healthy is False:
+            self._failed_trials.pause(call.key, until=self._clock.monotonic() + self._config.open_seconds)
+
+    def _end_open_period(self) -> None:
+        if self._circuit.current_state == STATE_OPEN:
+            self._circuit.half_open()
+
+    def _is_slow(self, call: BreakerCall) -> bool:
+        responded_at = self._clock.monotonic() if call.responded_at is None else call.responded_at
+        return responded_at - call.started_at > self._config.slow_seconds
 
     def _open_seconds_left(self) -> float:
         return self._listener.opened_at + self._config.open_seconds - self._clock.monotonic()
@@ -160,7 +250,7 @@ class BreakerConfig:
         calls_max: The window keeps at most this many of the latest calls.
         window_seconds: Older calls leave the window.
         slow_seconds: A call that succeeds after more than this counts as failed. By default, only a timeout does.
-        open_seconds: How long the breaker rejects calls before it admits a trial.
+        open_seconds: How long the breaker rejects calls before it admits a trial, or another if the trial hangs.
         exclude: The exceptions with which a healthy dependency rejects a call, such as an SDK's `NotFound`.
     """
 
@@ -202,6 +292,42 @@ class _CallOutcomeWindow:
         return next(iter(self._calls.values()))[0]
 
 
+class _FailedTrials:
+    """The inputs that have failed as trial calls in one outage.
+
+    A job that always begins with a bad record would keep the breaker open for ever. So when an input fails for the
+    second time, one call with another input gets an extra trial at once. The other inputs take turns.
+    """
+
+    def __init__(self, max_targets: int) -> None:
+        self._max_targets = max_targets
+        self._targets: set[Hashable] = set()
+        self._has_extra_trial = False
+        self._paused_key: Hashable = None
+        self._paused_until = -math.inf
+
+    def add(self, key: Hashable) -> None:
+        target = target_of(key)
+        is_repeat = target in self._targets
+        all_had_a_turn = is_repeat and self._has_extra_trial
+        if all_had_a_turn or len(self._targets) >= self._max_targets:
+            self._targets.clear()
+
+        self._targets.add(target)
+        self._has_extra_trial = is_repeat
+
+    def allows_extra_trial(self, key: Hashable) -> bool:
+        return self._has_extra_trial and target_of(key) not in self._targets
+
+    def pause(self, key: Hashable, until: float) -> None:
+        """Refuse the retry of a trial that failed too late to reopen the breaker. It would become another trial."""
+        self._paused_key = key
+        self._paused_until = until
+
+    def is_paused(self, key: Hashable, now: float) -> bool:
+        return now < self._paused_until and key == self._paused_key
+
+
 class _BreakerStateListener(pybreaker.CircuitBreakerListener):
     """A pybreaker listener that reports state changes and, on opening, resets the failure history."""
 
@@ -215,9 +341,9 @@ class _BreakerStateListener(pybreaker.CircuitBreakerListener):
 
     def state_change(self, cb: pybreaker.CircuitBreaker, old_state: Any, new_state: Any) -> None:
         if new_state.name == STATE_CLOSED:
-            log.info("circuit breaker closed", extra={"peer": self._peer})
+            log.info("circuit breaker for %s closed", self._peer, extra={"peer": self._peer})
         elif old_state.name == STATE_CLOSED:  # The failed trials of a long outage are not logged.
-            log.warning("circuit breaker opened", extra={"peer": self._peer})
+            log.warning("circuit breaker for %s opened", self._peer, extra={"peer": self._peer})
         self._gauge.set(0 if new_state.name == STATE_CLOSED else 1)
         metrics.BREAKER_TRANSITIONS.labels(self._peer, new_state.name).inc()
         if new_state.name == STATE_OPEN:
@@ -227,26 +353,3 @@ class _BreakerStateListener(pybreaker.CircuitBreakerListener):
 
 class _FailedCallError(Exception):
     """A marker error for a failed or slow call, because pybreaker counts only exceptions as failures."""
-
-
-# A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
-CONCLUSIVE_TIMEOUT_SECONDS = 1.0
-DEADLINE_CODES = frozenset({"deadline-exceeded", "grpc-deadline-exceeded"})
-
-
-def _is_rejection(error: BaseException) -> bool:
-    """Return whether an error is a rejection by a healthy dependency, which the circuit breaker must not count."""
-    failure = as_failure(error)
-    if failure is None:
-        return isinstance(error, DockyardError | httpx.HTTPStatusError)
-    return isinstance(failure, OverloadedError)
-
-
-def _is_healthy(error: BaseException, seconds: float) -> bool | None:
-    """Return whether a call that failed after `seconds` shows a healthy dependency, or None if it is inconclusive."""
-    if _is_rejection(error):
-        return True
-    failure = as_failure(error)
-    if isinstance(error, asyncio.CancelledError) or (failure is not None and failure.code in DEADLINE_CODES):
-        return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False
-    return None if isinstance(error, INVALID_REQUEST_ERRORS) or is_refused_by_transaction(error) else False

@@ -1,5 +1,7 @@
 """The errors that count as failures of a dependency, for retries and for the circuit breaker."""
 
+import re
+from datetime import UTC
 from email.utils import parsedate_to_datetime
 
 import httpx
@@ -29,6 +31,9 @@ RETRY_AFTER_SECONDS_MAX = 3600.0
 GUESSED_HINTS = frozenset({"breaker-open", "request-in-progress"})
 PASSED_ON = "retry-after-from"
 CALL_FAILED = "call-failed"
+# A larger number in a header could overflow a date or an integer. RFC 9111 §1.2.2 has the same bound.
+MAX_HEADER_SECONDS = 2.0**31
+_NUMBER_PATTERN = re.compile(r"\+?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?")
 
 
 def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError | None:
@@ -114,11 +119,21 @@ def response_failure(response: httpx.Response) -> UnavailableError | InDoubtErro
 
 def retry_after_seconds(response: httpx.Response) -> float | None:
     """Return the delay in a response's `Retry-After` (RFC 9110 §10.2.3), or None if it is missing, invalid or past."""
-    value = response.headers.get("Retry-After", "")
-    if value.isdecimal():
-        return float(value)
+    delays = [_parse_delay(value) for value in response.headers.get_list("Retry-After")]
+    valid_delays = [seconds for seconds in delays if seconds is not None and seconds >= 0]
+    return min(max(valid_delays), MAX_HEADER_SECONDS) if valid_delays else None
+
+
+def _parse_delay(value: str) -> float | None:
+    """Convert a number, which may have a fraction, or an HTTP date to seconds from now. Return None for other text."""
+    parts = [part.strip() for part in value.split(",")]  # A proxy may have joined repeated headers.
+    if all(_NUMBER_PATTERN.fullmatch(part) for part in parts):
+        return max(float(part) for part in parts)
+
     try:
-        seconds = (parsedate_to_datetime(value) - SystemClock().now()).total_seconds()
-    except (ValueError, OverflowError, TypeError):  # TypeError: the date has no time zone.
+        date = parsedate_to_datetime(value)
+    except (ValueError, OverflowError):
         return None
-    return seconds if seconds > 0 else None
+
+    date = date.replace(tzinfo=date.tzinfo or UTC)  # The asctime form names no time zone.
+    return (date - SystemClock().now()).total_seconds()

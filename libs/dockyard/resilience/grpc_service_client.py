@@ -11,7 +11,8 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from dockyard.clock import SystemClock
 from dockyard.db.transaction_guard import read_only_calls, refuse_outside_change
 from dockyard.errors import PermissionDeniedError, UnauthenticatedError, UnavailableError
-from dockyard.grpc.client import call_unary
+from dockyard.grpc.client import call_unary, create_span_recorder
+from dockyard.request.client_spans import ClientSpanRecorder
 from dockyard.request.metadata import Deadline
 from dockyard.request.sent_requests import begin_request
 from dockyard.resilience.call_policy import CallPolicy
@@ -68,17 +69,23 @@ class GrpcServiceClient:
     async def read(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make a read-only unary gRPC call with retries and hedging, all within `timeout_seconds`."""
         deadline = Deadline.after(timeout_seconds, _monotonic())
-        with read_only_calls():
+        with read_only_calls(), create_span_recorder(request, self.address) as spans:
             return await self.policy.read(
-                lambda: self.send(method, request, deadline.remaining_seconds(_monotonic())), timeout_seconds
+                lambda: self._attempt(method, request, deadline.remaining_seconds(_monotonic()), spans), timeout_seconds
             )
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
         """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
         refuse_outside_change(f"`send` a gRPC call to {self.name}, rather than `read`,")
 
+        with create_span_recorder(request, self.address) as spans:
+            return await self._attempt(method, request, timeout_seconds, spans)
+
+    async def _attempt(
+        self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float, spans: ClientSpanRecorder
+    ) -> R:
         with self.translate_access_errors():
-            return await call_unary(method, request, timeout_seconds, self.metadata, self.address)
+            return await call_unary(method, request, timeout_seconds, self.metadata, spans)
 
     @contextmanager
     def translate_access_errors(self) -> Iterator[None]:

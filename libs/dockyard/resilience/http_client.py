@@ -1,5 +1,6 @@
 """The httpx client of a service: a `ResilientTransport`, with limits on responses and no shared cookies. See ADR 9."""
 
+import math
 import ssl
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -10,7 +11,7 @@ from typing import Any
 
 import httpx
 
-from dockyard.http.connection_pool import HttpClientConnectionPool, get_attempt_seconds
+from dockyard.http.connection_pool import HttpClientConnectionPool
 from dockyard.network.http_responses import ACCEPTED_ENCODINGS, UNSUPPORTED_ENCODINGS
 from dockyard.network.urls import proxy_for
 from dockyard.resilience.call_policy import CallPolicy
@@ -18,7 +19,6 @@ from dockyard.resilience.failure_classification import response_failure
 from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
 from dockyard.resilience.http_transport import (
     ATTEMPTS_MAX,
-    DEADLINE_SECONDS,
     RESPONSE_BYTES_MAX,
     HttpCall,
     ResilientTransport,
@@ -31,21 +31,20 @@ class _Call(HttpCall):
     """The state that the attempts, redirects and authentication requests of one `send` share."""
 
     cookies: httpx.Cookies
-    is_streamed: bool
 
 
 class ResilientHttpClient(httpx.AsyncClient):
     """An `httpx.AsyncClient` for one dependency, whose transport runs every request under a `CallPolicy`.
 
-    httpx's read timeout limits each attempt as a whole. The policy also covers a response's body, except with
-    `stream()`. A response's cookies last only for the redirects of its call, unless `cookies` is a `CookieJar`.
+    Retries and deadlines also cover a response's body, except with `stream()`. A response's cookies last only for the
+    redirects of its call, unless `cookies` is a `CookieJar`.
 
     Args:
         base_url: The dependency's URL. It also selects the proxy from `http_proxy`, `https_proxy` and `no_proxy`.
         policy: The circuit breaker, bulkhead and retry budget.
         attempts_max: The number of attempts per request, including the first.
-        deadline_seconds: The limit for all attempts and redirects together. Defaults to 10, or to the limit of one
-            attempt if that is longer. The current request's deadline applies if it is earlier.
+        deadline_seconds: The limit for all attempts and redirects together. By default, only httpx's timeouts end an
+            attempt. The current request's deadline applies if it is earlier.
         response_bytes_max: The limit for a decoded response body, streamed or not.
         **options: Those of `httpx.AsyncClient`. `verify` defaults to the system's certificate authorities.
 
@@ -94,11 +93,9 @@ class ResilientHttpClient(httpx.AsyncClient):
         refuse_change_in_transaction(request, self._peer)
 
         request.extensions.setdefault("timeout", self.timeout.as_dict())
-        attempt_seconds = get_attempt_seconds(request) or request.extensions["timeout"].get("read")
-        if not (attempt_seconds or self._deadline_seconds or stream):
-            raise ValueError("every call has a time limit: pass a `timeout`, or give the client `deadline_seconds`")
-        seconds = self._deadline_seconds or max(DEADLINE_SECONDS, attempt_seconds or 0)
+        seconds = self._deadline_seconds or math.inf
         cookies = self._shared_cookies if self._keeps_cookies else httpx.Cookies(self._shared_cookies)
+
         token = self._call.set(_Call(seconds, cookies=cookies, is_streamed=stream))
         try:
             return await super().send(request, stream=stream, **options)

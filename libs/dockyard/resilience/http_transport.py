@@ -1,38 +1,46 @@
 """An httpx transport with a deadline, retries, a retry budget, a circuit breaker and a bulkhead. See ADR 9."""
 
 import asyncio
-from collections.abc import Callable, Iterator
-from contextlib import aclosing, contextmanager
-from dataclasses import dataclass
+import math
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import AsyncExitStack, aclosing, contextmanager
+from dataclasses import dataclass, field
 
 import httpx
 from opentelemetry import baggage, propagate
-from opentelemetry.trace import Span, SpanKind
+from opentelemetry.trace import Span
 
 from dockyard.db.transaction_guard import read_only_calls as read_only_calls  # noqa: PLC0414  (exported)
 from dockyard.db.transaction_guard import refuse_outside_change
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.http.client_errors import NOT_SENT_ERRORS, to_http_error
+from dockyard.http.client_errors import NOT_SENT_ERRORS, POOL_TIMEOUT, to_http_error
+from dockyard.request.client_spans import ClientSpanRecorder
 from dockyard.request.sent_requests import begin_request
+from dockyard.resilience.breaker_call import SingleRequestKey
 from dockyard.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.failure_classification import (
     EARLIER_ATTEMPT_IN_DOUBT,
     INVALID_REQUEST_ERRORS,
+    RETRY_AFTER_SECONDS_MAX,
     response_failure,
 )
+from dockyard.resilience.http_body import GuardedResponseBody
+from dockyard.resilience.retry import DELAY_SECONDS_MAX
 from dockyard.telemetry import metrics, names
-from dockyard.telemetry.tracing import start_child_span, use_span
 
 BREAKER_KEY = "dockyard.breaker_key"
 """The name of a request extension. Failing requests with the same value count once towards opening the breaker."""
+# The request extension through which redirects inherit a default key: the `id` of the first request, and that key.
+_INHERITED_KEY = "dockyard.inherited_breaker_key"
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})  # RFC 9110 §9.2.1
 IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}  # RFC 9110 §9.2.2
 # A server may send these redirects after it has processed the request, unlike 307 and 308.
 PROCESSED_REDIRECT_STATUSES = frozenset({301, 302, 303})
 ATTEMPTS_MAX = 4
-DEADLINE_SECONDS = 10.0
+# However short its timeouts are, a call without a deadline can wait this long for a `Retry-After`.
+MIN_DELAY_LIMIT_SECONDS = 10.0
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
@@ -42,6 +50,8 @@ class HttpCall:
 
     seconds_left: float
     is_in_doubt: bool = False
+    is_streamed: bool = False  # Only a client knows this. httpx does not tell its transport.
+    attempt_errors: list[BaseException] = field(default_factory=list)
 
 
 class ResilientTransport(httpx.AsyncBaseTransport):
@@ -57,8 +67,9 @@ class ResilientTransport(httpx.AsyncBaseTransport):
     `Retry-After`, if the method is idempotent or the request has an `Idempotency-Key`. Other requests are retried only
     if they were not sent. A request with a streamed body, which includes `files=`, is never retried.
 
-    The last response is returned whatever its status. Without one, a request raises an `httpx.TransportError` that is
-    also `UnavailableError` (no effect) or `InDoubtError`. A successful response is covered only up to its headers.
+    The last response is returned whatever its status. Without one, a request raises the last attempt's error, such as
+    `httpx.ReadTimeout`, which is also `UnavailableError` (no effect) or `InDoubtError`. A successful response's body is
+    not retried, but counts for the breaker, and holds its bulkhead slot until it is closed.
     Requests carry the trace context but no baggage, which may contain personal data.
 
     Inside a Dockyard transaction, a request that may change something raises `RuntimeError`. See `read_only_calls`.
@@ -68,9 +79,11 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy` and `http2`
             here. On the client, `proxy` would bypass this transport, and the others and `HTTPS_PROXY` have no effect.
         attempts_max: The number of attempts per request, including the first. An open breaker ends them early.
-        deadline_seconds: The limit for all attempts together. Defaults to 10, or to the read timeout if that is longer.
-        breaker: The thresholds of the circuit breaker. Each attempt counts, unless its request has a `BREAKER_KEY`.
-        calls_max: The bulkhead's limit on concurrent calls. Further calls wait.
+        deadline_seconds: The limit for all attempts together, and for the body unless it is `text/event-stream`. By
+            default, only httpx's timeouts end an attempt, and the delays together stay below `attempts_max` times the
+            longest timeout and a second, or 10 seconds if that is more. The current request's deadline always applies.
+        breaker: The thresholds of the circuit breaker. A request, `Idempotency-Key` or `BREAKER_KEY` counts once.
+        calls_max: The bulkhead's limit on concurrent calls. Further calls wait, up to httpx's pool timeout.
     """
 
     def __init__(
@@ -85,9 +98,10 @@ class ResilientTransport(httpx.AsyncBaseTransport):
     ) -> None:
         if isinstance(peer, str):
             peer = CallPolicy(peer, breaker=CircuitBreaker(peer, breaker), calls_max=calls_max)
+
         self._policy = peer
         self._transport = transport or httpx.AsyncHTTPTransport(
-            limits=httpx.Limits(max_keepalive_connections=calls_max)
+            limits=httpx.Limits(max_connections=peer.calls_max, max_keepalive_connections=peer.calls_max)
         )
         self._attempts_max = attempts_max
         self._deadline_seconds = deadline_seconds
@@ -98,11 +112,19 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         """Send a request, with retries."""
         call, loop = self._begin_call(request), asyncio.get_running_loop()
         started_at = loop.time()
+        is_read_only = request.method in SAFE_METHODS and not call.is_in_doubt  # It may be a redirected POST.
+
         try:
-            return await self._send_with_retries(request, call)
+            async with AsyncExitStack() as admission:
+                response = await self._send_with_retries(request, call, admission)
+                self._guard_body(response, call, admission, elapsed_seconds=loop.time() - started_at)
+            return response
         except (UnavailableError, InDoubtError) as error:
-            raise to_http_error(error, is_in_doubt=call.is_in_doubt) from error
+            raise to_http_error(
+                error, call.attempt_errors, is_in_doubt=call.is_in_doubt, is_read_only=is_read_only
+            ) from error
         finally:
+            call.attempt_errors.clear()
             call.seconds_left -= loop.time() - started_at
             # A redirect inherits the request's extensions.
             request.extensions = {**request.extensions, EARLIER_ATTEMPT_IN_DOUBT: call.is_in_doubt}
@@ -114,20 +136,51 @@ class ResilientTransport(httpx.AsyncBaseTransport):
     def _begin_call(self, request: httpx.Request) -> HttpCall:
         refuse_change_in_transaction(request, self._policy.peer)
 
-        read_seconds = request.extensions.get("timeout", {}).get("read") or 0
         is_in_doubt = bool(request.extensions.get(EARLIER_ATTEMPT_IN_DOUBT))
-        return HttpCall(self._deadline_seconds or max(DEADLINE_SECONDS, read_seconds), is_in_doubt)
+        return HttpCall(self._deadline_seconds or math.inf, is_in_doubt)
 
-    async def _send_with_retries(self, request: httpx.Request, call: HttpCall) -> httpx.Response:
+    def _guard_body(
+        self, response: httpx.Response, call: HttpCall, admission: AsyncExitStack, elapsed_seconds: float
+    ) -> None:
+        """Pass the call's bulkhead slot, breaker outcome and deadline on to a body that has not been received yet."""
+        is_received = response.is_closed or isinstance(response.stream, httpx.ByteStream)
+        if is_received or not isinstance(response.stream, httpx.AsyncByteStream):
+            return
+
+        seconds_left = min(call.seconds_left - elapsed_seconds, self._policy.seconds_left)
+        if call.is_streamed or response.headers.get("Content-Type", "").startswith("text/event-stream"):
+            seconds_left = math.inf
+        response.stream = GuardedResponseBody(self._policy.peer, response.stream, admission.pop_all(), seconds_left)
+
+    def _get_max_total_delay_seconds(self, request: httpx.Request, call: HttpCall) -> float:
+        """Return the limit for a call's delays. It has room for every backoff, so only `Retry-After` can reach it."""
+        if call.seconds_left < math.inf:
+            return call.seconds_left
+
+        timeouts: dict[str, float | None] = request.extensions.get("timeout", {})
+        if timeouts.get("read") is None:
+            return RETRY_AFTER_SECONDS_MAX
+
+        longest_seconds = max(seconds or 0.0 for seconds in timeouts.values())
+        return max(self._attempts_max * (longest_seconds + DELAY_SECONDS_MAX), MIN_DELAY_LIMIT_SECONDS)
+
+    async def _send_with_retries(
+        self, request: httpx.Request, call: HttpCall, admission: AsyncExitStack
+    ) -> httpx.Response:
         response: httpx.Response | None = None
         was_in_doubt = False
+        spans = admission.enter_context(_create_span_recorder(request))  # The last span also covers the body.
 
         async def attempt() -> httpx.Response:
             nonlocal response, was_in_doubt
             response, was_in_doubt = None, call.is_in_doubt
-            with self._observe(request) as span:
+
+            with self._observe(request, spans) as span:
                 response = await self._send_once(request, call)
                 span.set_attribute(names.HTTP_STATUS, response.status_code)
+                if response.is_error:
+                    spans.fail(span, str(response.status_code))
+
                 failure = response_failure(response)
                 is_redirected = response.status_code in PROCESSED_REDIRECT_STATUSES
                 is_processed = is_redirected and request.method not in SAFE_METHODS
@@ -140,7 +193,10 @@ class ResilientTransport(httpx.AsyncBaseTransport):
                 idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
                 attempts_max=self._attempts_max if isinstance(request.stream, httpx.ByteStream) else 1,
                 timeout_seconds=call.seconds_left,
-                breaker_key=request.extensions.get(BREAKER_KEY),
+                max_total_delay_seconds=self._get_max_total_delay_seconds(request, call),
+                pool_timeout_seconds=request.extensions.get("timeout", {}).get("pool"),
+                hold=admission,
+                breaker_key=_breaker_key(request),
             )
         except (httpx.HTTPStatusError, UnavailableError, InDoubtError):
             # Return the last attempt's response even if the policy rejected the retry after it.
@@ -163,6 +219,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         try:
             response = await self._exchange(request, on_sending)
         except BaseException as error:  # Includes a cancellation while the client connects.
+            call.attempt_errors.append(error)
             if not is_sent or isinstance(error, UnavailableError):
                 call.is_in_doubt = was_in_doubt
                 report_not_processed()
@@ -177,44 +234,63 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             on_sending()
             response = await self._transport.handle_async_request(request)
             response.request = request
-            if response_failure(response) and isinstance(response.stream, httpx.AsyncByteStream):
+
+            is_unread_failure = response_failure(response) is not None and not response.is_closed
+            if is_unread_failure and isinstance(response.stream, httpx.AsyncByteStream):
                 response.stream = await _buffer(response.stream)
         except (DockyardError, *INVALID_REQUEST_ERRORS):
             raise
         except NOT_SENT_ERRORS as error:
             message = f"cannot connect to {self._policy.peer}: {error!r}"
-            raise UnavailableError(message, code="peer-unreachable") from error
+            code = POOL_TIMEOUT if isinstance(error, httpx.PoolTimeout) else "peer-unreachable"
+            raise UnavailableError(message, code=code) from error
         except (httpx.TransportError, TimeoutError) as error:
             raise InDoubtError(f"no complete response from {self._policy.peer}: {type(error).__name__}") from error
         return response
 
     @contextmanager
-    def _observe(self, request: httpx.Request) -> Iterator[Span]:
+    def _observe(self, request: httpx.Request, spans: ClientSpanRecorder) -> Iterator[Span]:
         """Give an attempt its span, and record its duration. A rejection, such as the status 422, is `ok`."""
-        # The rest of the URL may contain a secret.
-        port = request.url.port or (443 if request.url.scheme == "https" else 80)
-        span = start_child_span(
-            request.method,
-            kind=SpanKind.CLIENT,
-            attributes={
-                names.HTTP_METHOD: request.method,
-                names.SERVER_ADDRESS: request.url.host,
-                names.SERVER_PORT: port,
-            },
-        )
         loop = asyncio.get_running_loop()
         started_at = loop.time()
+
         try:
-            with use_span(span):
+            with spans.attempt() as span:
+                if spans.attempt_count > 1:
+                    span.set_attribute(names.HTTP_RESEND_COUNT, spans.attempt_count - 1)
                 propagate.inject(request.headers, baggage.clear())
                 yield span
-        except BaseException as error:  # The call's deadline arrives here as a cancellation.
-            span.set_attribute(names.ERROR_TYPE, type(error).__name__)
+        except BaseException:  # The call's deadline arrives here as a cancellation.
             self._failed_durations.observe(loop.time() - started_at)
             raise
-        finally:
-            span.end()
+
         self._ok_durations.observe(loop.time() - started_at)
+
+
+def _create_span_recorder(request: httpx.Request) -> ClientSpanRecorder:
+    url = request.url
+    attributes: dict[str, str | int] = {
+        names.HTTP_METHOD: request.method,
+        names.SERVER_ADDRESS: url.host,
+        names.SERVER_PORT: url.port or (443 if url.scheme == "https" else 80),
+        names.URL_FULL: f"{url.scheme}://{url.netloc.decode()}/REDACTED",  # The rest may contain a secret.
+    }
+    return ClientSpanRecorder(request.method, attributes)
+
+
+def _breaker_key(request: httpx.Request) -> Hashable:
+    """Return a request's `BREAKER_KEY`, its `Idempotency-Key`, or else a key that only its redirects share."""
+    key: Hashable = request.extensions.get(BREAKER_KEY)
+    if key is None:
+        key = request.headers.get("Idempotency-Key") or None
+    if key is not None:
+        return key
+
+    first_request_id, key = request.extensions.get(_INHERITED_KEY, (id(request), None))
+    if first_request_id == id(request):  # A request that its caller sends again counts again.
+        key = SingleRequestKey((request.method, request.url))
+        request.extensions = {**request.extensions, _INHERITED_KEY: (id(request), key)}
+    return key
 
 
 def refuse_change_in_transaction(request: httpx.Request, peer: str) -> None:

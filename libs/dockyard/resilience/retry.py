@@ -4,6 +4,7 @@ See Brooker, "Exponential Backoff and Jitter", AWS, 2015, and docs/patterns/retr
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
@@ -14,6 +15,7 @@ from opentelemetry import trace
 
 from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError, get_retry_after
+from dockyard.http.client_errors import POOL_TIMEOUT
 from dockyard.payloads import to_safe_text
 from dockyard.request.metadata import FailedAttempt, current_request, report_failed_attempt, use_request_metadata
 from dockyard.request.sent_requests import should_leave_wait_to_saga
@@ -36,6 +38,7 @@ async def call_with_retries(
     timeout_seconds: float,
     budget: "RetryBudget",
     clock: Clock,
+    max_total_delay_seconds: float = math.inf,
 ) -> R:
     """Run an async call, retrying transient failures with backoff, and return its result or raise its last error.
 
@@ -44,11 +47,12 @@ async def call_with_retries(
     Args:
         work: Makes one attempt.
         idempotent: If true, every failure of `as_failure` is retried. Otherwise only `UnavailableError` is. An open
-            circuit breaker and an unusable response are never retried.
+            circuit breaker, a pool timeout and an unusable response are never retried.
         attempts_max: The number of attempts, including the first.
-        timeout_seconds: The time limit for all attempts and delays together.
+        timeout_seconds: The time limit for all attempts and delays together. It can be infinite.
         budget: The budget that pays for the retries.
         clock: The source of time.
+        max_total_delay_seconds: The limit for the delays alone. It never interrupts an attempt.
 
     Raises:
         UnavailableError: If no attempt had an effect.
@@ -56,8 +60,10 @@ async def call_with_retries(
     """
     if timeout_seconds <= 0:
         raise UnavailableError("the deadline passed before the first attempt", code="deadline-exceeded")
+
     ends_at = clock.monotonic() + timeout_seconds
     budget.deposit()
+
     jitter = tenacity.wait_random_exponential(FIRST_DELAY_SECONDS, DELAY_SECONDS_MAX)
     retry = tenacity.AsyncRetrying(
         sleep=clock.sleep,
@@ -66,12 +72,14 @@ async def call_with_retries(
         stop=lambda state: (
             state.attempt_number >= attempts_max
             or clock.monotonic() + state.upcoming_sleep >= ends_at
+            or state.idle_for + state.upcoming_sleep >= max_total_delay_seconds
             or not budget.try_withdraw()
         ),
         before_sleep=partial(_record_retry, clock),
         reraise=True,
     )
-    deadline = asyncio.timeout(timeout_seconds)
+
+    deadline = asyncio.timeout(None if timeout_seconds == math.inf else timeout_seconds)
     try:
         async with deadline:
             return await _run(retry, work)
@@ -83,8 +91,8 @@ async def call_with_retries(
 
 def _is_retryable(error: BaseException, idempotent: bool) -> bool:
     failure = as_failure(error)
-    # An open breaker must fail fast, and an unusable response would only be repeated.
-    if failure is None or failure.code in ("breaker-open", "unusable-response"):
+    # An open breaker must fail fast, a pool timeout has had its wait, and an unusable response would only be repeated.
+    if failure is None or failure.code in ("breaker-open", POOL_TIMEOUT, "unusable-response"):
         return False
     if failure.retry_after_seconds and should_leave_wait_to_saga():
         return False

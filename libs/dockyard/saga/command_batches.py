@@ -31,6 +31,7 @@ from dockyard.errors import (
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.process.progress import report_progress
 from dockyard.request.metadata import Deadline
+from dockyard.request.time_limits import TimeLimit
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.telemetry import metrics
@@ -66,6 +67,7 @@ class _PendingCommand(msgspec.Struct, frozen=True):
 
     message: participant_pb2.Command
     deadline: Deadline
+    timeout_seconds: float
 
 
 class CommandBatcher:
@@ -115,7 +117,8 @@ class CommandBatcher:
 
     async def execute(self, command: participant_pb2.Command, deadline: Deadline) -> bytes:
         """Send a command in the next batch. See `CommandTransport`."""
-        return await self._select_batcher(command).submit(_PendingCommand(command, deadline), deadline=deadline.at)
+        pending = _PendingCommand(command, deadline, deadline.remaining_seconds(self._clock.monotonic()))
+        return await self._select_batcher(command).submit(pending, deadline=deadline.at)
 
     def _select_batcher(self, command: participant_pb2.Command) -> Batcher[_PendingCommand, bytes]:
         is_action = command.operation == participant_pb2.OPERATION_DO
@@ -124,7 +127,12 @@ class CommandBatcher:
         return self._action_batcher if is_action else self._completion_batcher
 
     async def _execute_with_breaker(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        return await self._policy.attempt(lambda: self._execute_hedged(commands))
+        """Send a batch under the key of its first command, so that the retries of one step count once."""
+        latest = max(commands, key=lambda command: command.deadline.at)
+        limit = TimeLimit.after(latest.deadline.remaining_seconds(self._clock.monotonic()), latest.timeout_seconds)
+
+        async with self._policy.admit(_batch_key(commands[0]), limit):
+            return await self._execute_hedged(commands)
 
     async def _execute_hedged(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
         """Send a batch of saga commands, and send it again in parallel (hedging) if the first call is slow.

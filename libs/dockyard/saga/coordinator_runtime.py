@@ -232,13 +232,13 @@ class CoordinatorRuntime:
             "runnable_keys": self.declared.runnable_keys,
         }
         stall_monitor = BacklogMonitor(database, [STALLED_SAGA_BACKLOG], clock, STALL_POLL_INTERVAL_SECONDS, runnable)
-        context.add_task(self._run_scheduler)
-        context.add_task(self.isolation.run)
-        context.add_task(BacklogMonitor(database, [SAGA_BACKLOG, WAITING_SAGA_BACKLOG], clock).run)
-        context.add_task(stall_monitor.run)
-        context.add_task(self._report_stranded_sagas)
-        context.add_task(self._resume_periodically)
-        context.add_task(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
+        context.add_poller(self._run_scheduler)
+        context.add_poller(self.isolation.run)
+        context.add_poller(BacklogMonitor(database, [SAGA_BACKLOG, WAITING_SAGA_BACKLOG], clock).run)
+        context.add_poller(stall_monitor.run)
+        context.add_poller(self._report_stranded_sagas)
+        context.add_poller(self._resume_periodically)
+        context.add_poller(PurgeTask("sagas", purge, clock, settings.purge_interval_seconds).run)
         context.on_drain(self.scheduler.drain)
         context.time_hooks.append(self.scheduler.poll_soon)
         for participant in self.participants.values():

@@ -85,7 +85,7 @@ class ServiceApis:
     async def protect(self, context: FrameworkContext, *, is_embedded: bool) -> None:
         """Give the applications and gRPC servers their token verifier, and check that all of them declare a rule."""
         verifier = await context.lifecycle.exit_stack.enter_async_context(
-            open_verifier(context.settings, context.clock, context.add_task)
+            open_verifier(context.settings, context.clock, context.add_poller)
         )
         self.app.state.token_verifier = self.admin_app.state.token_verifier = verifier
         require_access_rules(self.app, self.admin_app)
@@ -103,7 +103,7 @@ class ServiceApis:
         self.app.include_router(APIRouter(lifespan=_check_routes_again))
         init_request_metrics(self.app)
         init_request_metrics(self.admin_app)
-        context.add_task(partial(check_dependency, "database", context.database.ping, context.clock))
+        context.add_poller(partial(check_dependency, "database", context.database.ping, context.clock))
         grpc_apis = context.get(self.create_grpc_apis)
         return ServiceComponents(
             app=self.app,

@@ -14,7 +14,7 @@ import resource
 import socket
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from importlib import import_module
 from pathlib import Path
@@ -46,7 +46,6 @@ from dockyard.settings import (
 )
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
-from dockyard.telemetry.tracing import UNTRACED, use_context
 
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
@@ -172,15 +171,18 @@ async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
 def _start(service: ServiceDefinition[S]) -> int:
     settings = load_settings(service.settings)
     configure_logging(service.name, settings.log_level)
-    tracer_provider = create_tracer_provider(service.name, service.version)
     failpoints.arm(settings.failpoint)
-    trace.set_tracer_provider(tracer_provider)
+
     handover_seconds = HANDOVER_DELAY_SECONDS if settings.reuse_port else 0
     watchdog = ShutdownWatchdog(handover_seconds + settings.shutdown_delay_seconds, settings.drain_seconds)
-    try:
+
+    with ExitStack() as stack:
+        if isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider):  # The application may have set its own.
+            provider = create_tracer_provider(service.name, service.version)
+            trace.set_tracer_provider(provider)
+            stack.callback(provider.shutdown)
+
         return _run(service.name, _serve(service, settings, watchdog))
-    finally:
-        tracer_provider.shutdown()
 
 
 async def migrate_service(service: ServiceDefinition[S], settings: DatabaseSettings, owner_url: str = "") -> None:
@@ -409,8 +411,7 @@ async def _drain(
 async def _supervise(name: str, task: BackgroundTask, shutdown: ShutdownFuture | None) -> None:
     """Run a background task with restarts until it is cancelled. Given `shutdown`, start it on a fatal error."""
     try:
-        with use_context(UNTRACED):
-            await SupervisedTask(name, task, SystemClock(), () if shutdown is None else FATAL_ERRORS).run()
+        await SupervisedTask(name, task, SystemClock(), () if shutdown is None else FATAL_ERRORS).run()
     except FATAL_ERRORS as error:
         log.exception("background task failed with a fatal error; shutting down", extra={"task": name})
         if shutdown is not None and not shutdown.done():

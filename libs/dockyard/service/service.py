@@ -662,7 +662,7 @@ class Service(Generic[S]):
         `dockyard.resilience.ResilientTransport` says which requests are retried, and what they return or raise.
         Inside a transaction, the client only reads: see `dockyard.resilience.read_only_calls`.
 
-        Failing requests with the same value in the request extension `BREAKER_KEY` count once towards opening the
+        Requests with the same extension `BREAKER_KEY`, or else the same `Idempotency-Key`, count once against the
         breaker. The response extension `EARLIER_ATTEMPT_IN_DOUBT` is True if the server may have processed an earlier
         attempt. Both names are in `dockyard.resilience`.
 
@@ -670,9 +670,9 @@ class Service(Generic[S]):
 
         Args:
             peer: The name under which the settings' `peers` hold the base URL.
-            **options: Those of `httpx.AsyncClient`, such as `timeout`, which limits each attempt as a whole. Also
-                `attempts_max` (default 4), `deadline_seconds` for all attempts and redirects (10, or `timeout` if that
-                is longer), `response_bytes_max` for a decoded body, streamed or not (16 MiB), `calls_max` for
+            **options: Those of `httpx.AsyncClient`, such as `timeout`, which means what it does in httpx. Also
+                `attempts_max` (default 4), `deadline_seconds` for all attempts and redirects together (no
+                limit), `response_bytes_max` for a decoded body, streamed or not (16 MiB), `calls_max` for
                 concurrent calls (128), and a `dockyard.resilience.BreakerConfig` as `breaker`.
 
         Raises:
@@ -696,6 +696,7 @@ class Service(Generic[S]):
         Args:
             policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share the quota.
             key: The identity to limit by. `current_caller().id` shares the quota with `rate_limit`'s default.
+                For an IP address or a gRPC peer, pass `dockyard.request.address_key(address)`.
             is_replay: Returns a true value if the request's result is stored. The block then runs even without quota.
                 Pass `lambda: command.find_result(idempotency_key)`.
 

@@ -12,6 +12,8 @@ mark it as failed:
 with child_span("send reminder"):
     await send_reminder(job)
 ```
+
+`unsampled_trace` keeps a round of a polling loop out of the trace store.
 """
 
 import lazy_loader

@@ -43,7 +43,10 @@ _span_id_key: ContextVar[str] = ContextVar("span id key", default="")
 
 _BACKGROUND_TRACE_ID, _EXCLUDED_TRACE_ID = 1, 2
 UNTRACED = trace.set_span_in_context(NonRecordingSpan(SpanContext(_BACKGROUND_TRACE_ID, 1, is_remote=False)), Context())
-"""The trace context of background work. Its span is not sampled, so instrumented calls under it start no traces."""
+"""The trace context of the framework's polling. It is not sampled, so instrumented calls under it start no traces.
+
+Its ids are placeholders. They are never stored or sent, and application code runs in `leave_polling`.
+"""
 
 
 def current_traceparent() -> str:
@@ -52,9 +55,9 @@ def current_traceparent() -> str:
 
 
 def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:
-    """Rebuild an OpenTelemetry context from saved W3C fields; it is unsampled if `traceparent` is invalid."""
+    """Rebuild an OpenTelemetry context from saved W3C fields. It has no span if `traceparent` is invalid."""
     fields = {"traceparent": traceparent, "tracestate": tracestate, "baggage": baggage}
-    return _W3C.extract({name: value for name, value in fields.items() if value}, UNTRACED)
+    return _W3C.extract({name: value for name, value in fields.items() if value}, Context())
 
 
 def save_context() -> dict[str, str]:
@@ -63,16 +66,29 @@ def save_context() -> dict[str, str]:
     Fields that are not set are omitted, and so is an oversized `tracestate`.
     """
     fields: dict[str, str] = {}
-    _W3C.inject(fields)
+    with leave_polling():
+        _W3C.inject(fields)
     if len(fields.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
         del fields["tracestate"]
     return fields
 
 
-def new_unsampled_context() -> Context:
-    """Return a new trace context that is never exported, but gives logs and error responses a trace id."""
-    ids = SpanContext(randbits(128), randbits(64), is_remote=False)
-    return trace.set_span_in_context(NonRecordingSpan(ids), Context())
+def unsampled_trace() -> AbstractContextManager[None]:
+    """Run a `with` block, such as one round of a polling loop, in a new trace that is not sampled.
+
+    Its logs still have a trace id. Only a parent-based sampler, which is OpenTelemetry's default, obeys this.
+    """
+    return use_context(trace.set_span_in_context(_new_unsampled_span(), Context()))
+
+
+def _new_unsampled_span() -> Span:
+    return NonRecordingSpan(SpanContext(randbits(128), randbits(64), is_remote=False))
+
+
+def leave_polling() -> AbstractContextManager[None]:
+    """Run a `with` block without the placeholder `UNTRACED`, as application code must. A real trace stays current."""
+    is_polling = trace.get_current_span().get_span_context().trace_id == _BACKGROUND_TRACE_ID
+    return use_context(Context()) if is_polling else nullcontext()
 
 
 @contextmanager
@@ -131,7 +147,10 @@ def link_to_wait(verb: str, owner_id: str, step: str, traceparent: str) -> None:
 
 
 def format_traceparent(span: Span) -> str:
-    """Return the W3C `traceparent` of a span, or an empty string if the span is invalid."""
+    """Return the W3C `traceparent` of a span, or an empty string if the span belongs to no trace."""
+    if span.get_span_context().trace_id == _BACKGROUND_TRACE_ID:
+        return ""
+
     fields: dict[str, str] = {}
     _TRACE_CONTEXT.inject(fields, trace.set_span_in_context(span, Context()))
     return fields.get("traceparent", "")
@@ -142,7 +161,7 @@ UNTRACED_TRACEPARENT = format_traceparent(NonRecordingSpan(SpanContext(_EXCLUDED
 
 
 def current_ids(context: Context | None = None) -> tuple[str, str]:
-    """Return the trace id and the span id in hexadecimal. Both are empty outside a trace and in background work."""
+    """Return the trace id and the span id in hexadecimal. Both are empty outside a trace and during polling."""
     ids = trace.get_current_span(context).get_span_context()
     if not ids.is_valid or ids.trace_id in {_BACKGROUND_TRACE_ID, _EXCLUDED_TRACE_ID}:
         return "", ""
@@ -172,6 +191,16 @@ def start_child_span(
         return NonRecordingSpan(ids)
     start_ns = int(start_time.timestamp() * 1e9) if start_time else None
     return tracer.start_span(name, parent, kind, attributes, start_time=start_ns)
+
+
+def start_outgoing_span(name: str, attributes: Attributes) -> Span:
+    """Start a client span, whose ids are sent to the server. Without a current span, it starts a trace."""
+    parent = trace.get_current_span().get_span_context()
+    if parent.trace_id in {_BACKGROUND_TRACE_ID, _EXCLUDED_TRACE_ID}:
+        return _new_unsampled_span()
+    if parent.is_valid:
+        return start_child_span(name, kind=SpanKind.CLIENT, attributes=attributes)
+    return tracer.start_span(name, kind=SpanKind.CLIENT, attributes=attributes)
 
 
 def use_span(span: Span) -> AbstractContextManager[Span]:
@@ -221,13 +250,16 @@ def batch_context(spans: Sequence[Span]) -> Context:
     """Return the trace context for work that is done once for several spans, such as a group commit.
 
     A span has only one parent, so the work belongs to the first recording span. Spans of other traces get a link to
-    that span, and all spans get the batch size as an attribute.
+    that span, and all spans get the batch size as an attribute. If none records, the work belongs to the first trace.
     """
     recorded = [span for span in spans if span.is_recording()]
     if not recorded:
-        return UNTRACED
+        first = next((span for span in spans if span.get_span_context().is_valid), trace.get_current_span())
+        return trace.set_span_in_context(first, Context())
+
     for span in recorded:
         span.set_attribute(names.BATCH_SIZE, len(spans))
+
     leader = recorded[0].get_span_context()
     for span in recorded:
         if span.get_span_context().trace_id != leader.trace_id:

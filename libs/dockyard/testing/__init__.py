@@ -43,4 +43,7 @@ process, use `Service.running`.
 
 import lazy_loader
 
+from dockyard.extras import explain_missing_extra
+
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
+__getattr__ = explain_missing_extra("testing")(__getattr__)

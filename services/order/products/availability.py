@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from sqlalchemy import func, select, text
 
 from dockyard import InDoubtError, NotFoundError, ServiceContext, UnavailableError
+from dockyard.telemetry import unsampled_trace
 from order.models import Product
 from order.service import service
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
@@ -98,7 +99,7 @@ class FallbackAvailabilityReader:
     async def run(self) -> None:
         while True:
             if self._membership.is_leader("availability"):
-                with suppress(UnavailableError, InDoubtError):  # The next round tries again.
+                with unsampled_trace(), suppress(UnavailableError, InDoubtError):  # The next round tries again.
                     await self.refresh()
             await self._clock.sleep(REFRESH_INTERVAL_SECONDS)
 

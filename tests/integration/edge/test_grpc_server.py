@@ -87,6 +87,8 @@ class FakeInventoryServicer:
         self.call_count += 1
         if request.sku in ERRORS:
             raise ERRORS[request.sku]
+        if request.sku == "abort":
+            await cast("Any", context).abort(grpc.StatusCode.DATA_LOSS)
         if request.sku == "never":
             self.started.set()
             try:
@@ -553,7 +555,17 @@ async def test_server_span_is_a_child_of_the_client_span(peer: grpc.aio.Channel,
     assert server_span.attributes == {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: METHOD, names.RPC_STATUS: "OK"}
 
 
-@pytest.mark.parametrize(("sku", "status"), [("sold-out", StatusCode.UNSET), ("bug", StatusCode.ERROR)])
+async def test_a_read_that_times_out_is_a_failed_span(peer: grpc.aio.Channel, spans: InMemorySpanExporter) -> None:
+    with pytest.raises(InDoubtError):
+        await GrpcServiceClient("inventory", peer).read(get_product(peer), Request(sku="never"), 0.05)
+
+    statuses = {span.status.status_code for span in spans.get_finished_spans() if span.kind is SpanKind.CLIENT}
+    assert statuses == {StatusCode.ERROR}
+
+
+@pytest.mark.parametrize(
+    ("sku", "status"), [("sold-out", StatusCode.UNSET), ("bug", StatusCode.ERROR), ("abort", StatusCode.ERROR)]
+)
 async def test_only_server_errors_fail_the_server_span(
     peer: grpc.aio.Channel, spans: InMemorySpanExporter, sku: str, status: StatusCode
 ) -> None:
@@ -561,11 +573,14 @@ async def test_only_server_errors_fail_the_server_span(
         await fetch_product(peer, sku)
 
     async def span_ended() -> bool:
-        return bool(spans.get_finished_spans())
+        return len(spans.get_finished_spans()) == 2
 
     await until(span_ended)
-    (server_span,) = spans.get_finished_spans()
-    assert server_span.status.status_code is status
+    server_span, client_span = sorted(spans.get_finished_spans(), key=lambda item: item.kind is SpanKind.CLIENT)
+    assert (server_span.status.status_code, client_span.status.status_code) == (status, StatusCode.ERROR)
+
+    served = server_span.attributes or {}
+    assert client_span.attributes == {**served, names.ERROR_TYPE: served[names.RPC_STATUS]}
 
 
 async def test_call_counters_exist_before_the_first_call(peer: grpc.aio.Channel) -> None:

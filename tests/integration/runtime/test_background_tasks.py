@@ -1,6 +1,7 @@
 """Tests that every service's background tasks survive client library errors injected at their await points."""
 
 import asyncio
+import inspect
 import socket
 from collections.abc import AsyncIterator, Generator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -179,7 +180,7 @@ async def test_relays_and_consumers_match_the_declared_topics(make_database: Dat
             async with build_service(
                 name, await make_database(name, migrations_of(name)), clean_redis, port
             ) as components:
-                owners = [getattr(target, "__self__", None) for target in components.background_tasks]
+                owners = [getattr(inspect.unwrap(target), "__self__", None) for target in components.background_tasks]
                 sources |= {owner._source for owner in owners if isinstance(owner, OutboxRelay)}
                 groups |= {owner._group for owner in owners if isinstance(owner, Consumer)}
     assert sources == {source for topic in TOPICS for source in topic.publishers}

@@ -1,9 +1,13 @@
 """Tests that application code has a trace even if no request has caused it."""
 
+import asyncio
 from dataclasses import dataclass
 from datetime import datetime
 
+from opentelemetry import trace
+
 from dockyard import Saga, SagaRun, Service, Transaction
+from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.telemetry.tracing import UNTRACED, UNTRACED_TRACEPARENT, current_ids, use_context
 from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
@@ -14,6 +18,42 @@ from tests.support.waiting import until
 @dataclass(frozen=True)
 class Bill:
     cause: str
+
+
+async def test_a_background_task_starts_traces_and_polling_does_not(make_database: DatabaseFactory) -> None:
+    service = Service("billing")
+    ended: asyncio.Queue[None] = asyncio.Queue()
+
+    def open_span(name: str) -> None:
+        trace.get_tracer(__name__).start_span(name).end()
+        ended.put_nowait(None)
+
+    @service.background
+    async def import_prices() -> None:
+        open_span("first round")
+        open_span("second round")
+        await asyncio.Event().wait()
+
+    async def hook() -> None:
+        open_span("hook")
+
+    async def poll() -> None:
+        await run_handler(service.settings, None, Invocation("hook", hook))
+        async with service.transaction() as tx:
+            tx.after_commit(lambda: open_span("callback"))
+        open_span("poll")
+        await asyncio.Event().wait()
+
+    service.registry.add_resource(lambda context: context.add_poller(poll))
+    url = await make_database("billing", seed_sql=["SELECT 1"])
+
+    with recording() as spans:
+        async with run_service(service, url, background_tasks=True):
+            for _ in range(5):
+                await ended.get()
+
+    parents = {span.name: span.parent for span in spans.get_finished_spans()}
+    assert parents == dict.fromkeys(["first round", "second round", "hook", "callback"])
 
 
 async def test_each_cause_of_a_saga_starts_its_own_trace(make_database: DatabaseFactory) -> None:

@@ -147,7 +147,7 @@ MUTANTS = (
     Mutant(
         "the invocations of a group lack their callers' context variables",
         "libs/dockyard/handlers/watchdog.py",
-        ", context=invocation.variables.copy())",
+        ", context=variables)",
         ")",
         (f"{ISOLATION}::test_a_group_gives_each_invocation_its_own_context_variables",),
     ),

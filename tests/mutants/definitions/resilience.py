@@ -2,7 +2,11 @@
 
 from tests.mutants.mutant import Mutant
 
+BREAKER_TESTS = "tests/simulation/test_breaker_counting.py"
+HTTP_LIMIT_TESTS = "tests/simulation/test_http_limits.py"
 CUSTOMER_LIMIT_TESTS = "tests/integration/order/test_customer_limits.py"
+LIMITER_OUTAGE_TESTS = "tests/integration/test_rate_limiter_outages.py"
+LIMITER_TIMEOUT_TESTS = "tests/unit/resilience/test_rate_limiter_timeouts.py"
 
 MUTANTS = (
     Mutant(
@@ -18,6 +22,55 @@ MUTANTS = (
         "min(unfinished_max, failed_max - len(self.failure_expiries))",
         "unfinished_max",
         (f"{CUSTOMER_LIMIT_TESTS}::test_every_kind_of_failure_counts_until_it_expires",),
+    ),
+    Mutant(
+        "the rate limiter's fallback starts with full quotas",
+        "libs/dockyard/resilience/rate_limiter.py",
+        "self._remembered.record(change, decision)",
+        "pass",
+        (f"{LIMITER_OUTAGE_TESTS}::test_an_outage_gives_no_fresh_quota",),
+    ),
+    Mutant(
+        "Redis does not learn what a replica allowed in an outage",
+        "libs/dockyard/resilience/rate_limiter.py",
+        "self._unsent.apply(change)",
+        "pass",
+        (f"{LIMITER_OUTAGE_TESTS}::test_the_counts_of_all_replicas_add_up_after_an_outage",),
+    ),
+    Mutant(
+        "every request waits for a Redis that hangs",
+        "libs/dockyard/resilience/rate_limiter.py",
+        "self._is_down = True",
+        "pass",
+        (f"{LIMITER_TIMEOUT_TESTS}::test_a_redis_that_hangs_delays_only_the_first_requests",),
+    ),
+    Mutant(
+        "a distant Redis has no time to reconnect",
+        "libs/dockyard/network/redis_script.py",
+        "MAX_ROUND_TRIPS * self._last_call_seconds",
+        "self._last_call_seconds",
+        (f"{LIMITER_TIMEOUT_TESTS}::test_a_healthy_redis_decides_every_request",),
+    ),
+    Mutant(
+        "a blocked event loop counts against Redis",
+        "libs/dockyard/network/redis_script.py",
+        "asyncio.timeout(None)",
+        "asyncio.timeout(seconds)",
+        (f"{LIMITER_TIMEOUT_TESTS}::test_a_healthy_redis_decides_every_request",),
+    ),
+    Mutant(
+        "each IPv6 address has its own quota",
+        "libs/dockyard/resilience/admission_http.py",
+        "else address_key(address)",
+        "else address",
+        ("tests/unit/resilience/test_address_key.py::test_the_addresses_of_one_client_share_a_quota",),
+    ),
+    Mutant(
+        "the command ends in a traceback without its extra",
+        "libs/dockyard_cli/__main__.py",
+        "sys.exit(EXIT_ENVIRONMENT)",
+        "raise",
+        ("tests/unit/cli/test_missing_extras.py::test_the_command_names_its_extra",),
     ),
     Mutant(
         "any rate limit replaces the caller's default quota",
@@ -42,15 +95,78 @@ MUTANTS = (
     ),
     Mutant(
         "the breaker counts rejections as failures",
-        "libs/dockyard/resilience/circuit_breaker.py",
-        "    if _is_rejection(error):\n        return True\n",
-        "    if _is_rejection(error):\n        return False\n",
+        "libs/dockyard/resilience/breaker_call.py",
+        "    if _is_rejection(error):\n            return True\n",
+        "    if _is_rejection(error):\n            return False\n",
         ("tests/unit/resilience/test_circuit_breaker.py::test_rejections_never_open_the_breaker",),
     ),
     Mutant(
-        "the breaker counts short deadlines as failures",
+        "the breaker counts each attempt of a read",
+        "libs/dockyard/resilience/call_policy.py",
+        "breaker_key = object()",
+        "breaker_key = None",
+        (f"{BREAKER_TESTS}::test_the_attempts_of_a_read_count_once",),
+    ),
+    Mutant(
+        "the breaker ignores the idempotency key",
+        "libs/dockyard/resilience/http_transport.py",
+        'key = request.headers.get("Idempotency-Key") or None',
+        "key = None",
+        (f"{BREAKER_TESTS}::test_requests_with_one_key_count_once",),
+    ),
+    Mutant(
+        "the breaker counts cancellations",
+        "libs/dockyard/resilience/breaker_call.py",
+        "False if self._has_timed_out() else None",
+        "False",
+        (f"{BREAKER_TESTS}::test_only_own_timeouts_count",),
+    ),
+    Mutant(
+        "the breaker misses timeouts that cancel a call",
+        "libs/dockyard/resilience/breaker_call.py",
+        "False if self._has_timed_out() else None",
+        "None",
+        (f"{BREAKER_TESTS}::test_only_own_timeouts_count",),
+    ),
+    Mutant(
+        "the breaker counts time in a queue",
+        "libs/dockyard/resilience/breaker_call.py",
+        "= limit.leaves_enough_time",
+        "= True",
+        (f"{BREAKER_TESTS}::test_time_in_the_bulkheads_queue_does_not_count",),
+    ),
+    Mutant(
+        "the breaker stays open for a bad record",
         "libs/dockyard/resilience/circuit_breaker.py",
-        "return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False",
+        "self._has_extra_trial = is_repeat",
+        "pass",
+        (f"{BREAKER_TESTS}::test_bad_records_as_trials_do_not_keep_the_breaker_open",),
+    ),
+    Mutant(
+        "the retry of a hanging trial becomes another trial",
+        "libs/dockyard/resilience/circuit_breaker.py",
+        "self._paused_until = until",
+        "pass",
+        ("tests/simulation/test_against_plain_httpx.py::test_trials_that_hang_are_not_retried",),
+    ),
+    Mutant(
+        "the breaker waits for a hanging trial",
+        "libs/dockyard/resilience/circuit_breaker.py",
+        "trial.started_at + self._config.open_seconds",
+        "math.inf",
+        (f"{BREAKER_TESTS}::test_hanging_calls_neither_delay_nor_undo_a_recovery",),
+    ),
+    Mutant(
+        "the breaker counts calls of an earlier outage",
+        "libs/dockyard/resilience/circuit_breaker.py",
+        "call.recoveries != self._recoveries",
+        "False",
+        (f"{BREAKER_TESTS}::test_hanging_calls_neither_delay_nor_undo_a_recovery",),
+    ),
+    Mutant(
+        "the breaker counts short deadlines as failures",
+        "libs/dockyard/resilience/breaker_call.py",
+        "return None if was_cut_short else False",
         "return False",
         ("tests/unit/resilience/test_circuit_breaker.py::test_short_deadlines_and_cancellations_are_not_counted",),
     ),
@@ -69,6 +185,48 @@ MUTANTS = (
         ("tests/unit/resilience/test_retry.py::test_a_call_stays_in_doubt_when_its_retry_is_unavailable",),
     ),
     Mutant(
+        "a body frees its slot at the headers",
+        "libs/dockyard/resilience/http_transport.py",
+        "hold=admission,",
+        "hold=None,",
+        (f"{HTTP_LIMIT_TESTS}::test_a_stream_holds_its_slot_and_the_pool_timeout_bounds_the_wait",),
+    ),
+    Mutant(
+        "the bulkhead ignores the pool timeout",
+        "libs/dockyard/resilience/bulkhead.py",
+        "asyncio.timeout(timeout_seconds)",
+        "asyncio.timeout(None)",
+        (f"{HTTP_LIMIT_TESTS}::test_a_stream_holds_its_slot_and_the_pool_timeout_bounds_the_wait",),
+    ),
+    Mutant(
+        "a refused retry hides the timeout before it",
+        "libs/dockyard/resilience/http_transport.py",
+        "call.attempt_errors.append(error)",
+        "pass",
+        (f"{HTTP_LIMIT_TESTS}::test_a_refused_retry_keeps_the_timeout_before_it",),
+    ),
+    Mutant(
+        "a default deadline cuts a transfer",
+        "libs/dockyard/resilience/http_transport.py",
+        "self._deadline_seconds or math.inf",
+        "self._deadline_seconds or 10.0",
+        (f"{HTTP_LIMIT_TESTS}::test_a_slow_download_is_cut_only_by_a_deadline",),
+    ),
+    Mutant(
+        "an upload has no write timeout",
+        "libs/dockyard/http/connection_pool.py",
+        'self.begin("write")',
+        'self.begin("read")',
+        (f"{HTTP_LIMIT_TESTS}::test_a_stalled_upload_is_a_write_timeout",),
+    ),
+    Mutant(
+        "Retry-After with a fraction is ignored",
+        "libs/dockyard/resilience/failure_classification.py",
+        "_NUMBER_PATTERN.fullmatch(part)",
+        "part.isdecimal()",
+        (f"{HTTP_LIMIT_TESTS}::test_retry_after_as_a_number",),
+    ),
+    Mutant(
         "stale HTTP connections stay in the pool",
         "libs/dockyard/http/connection_pool.py",
         "if session is self._current:",
@@ -78,8 +236,8 @@ MUTANTS = (
     Mutant(
         "a disconnect after the request counts as not sent",
         "libs/dockyard/http/connection_pool.py",
-        "if not exchange.is_sent:",
-        "if True:",
+        " if not exchange.is_sent:",
+        " if True:",
         ("tests/integration/test_http_client.py::test_a_lost_response_is_in_doubt_and_not_retried_without_a_key",),
     ),
     Mutant(

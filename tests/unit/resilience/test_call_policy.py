@@ -96,13 +96,13 @@ async def test_full_bulkhead_queues_by_priority_and_drops_abandoned_calls() -> N
 
 async def test_bulkhead_rejects_when_its_queue_is_full() -> None:
     bulkhead = Bulkhead("bank", calls_max=1, waiting_max=1)
-    async with bulkhead, asyncio.TaskGroup() as group:
-        waiting = group.create_task(bulkhead.__aenter__())
+    async with bulkhead.slot(), asyncio.TaskGroup() as group:
+        waiting = group.create_task(bulkhead.slot().__aenter__())
         await asyncio.sleep(0)
         with pytest.raises(OverloadedError):
-            await bulkhead.__aenter__()
+            await bulkhead.slot().__aenter__()
         waiting.cancel()
-    async with bulkhead:
+    async with bulkhead.slot():
         pass
 
 

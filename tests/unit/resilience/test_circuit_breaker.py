@@ -1,4 +1,7 @@
 import asyncio
+import inspect
+from collections.abc import AsyncIterator
+from typing import Any
 
 import pytest
 
@@ -9,7 +12,8 @@ from dockyard.errors import (
     RejectedError,
     UnavailableError,
 )
-from dockyard.resilience.circuit_breaker import CONCLUSIVE_TIMEOUT_SECONDS, BreakerConfig, CircuitBreaker
+from dockyard.request.metadata import RequestMetadata, use_request_metadata
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.failure_classification import requested_wait_seconds
 from dockyard.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
@@ -64,7 +68,7 @@ async def test_an_outage_is_logged_once_at_its_start_and_at_its_end(
         await fail(breaker, bank, UnavailableError("down"), failures)
         clock.advance(OPEN_SECONDS)
     await breaker.call(bank.charge)
-    assert caplog.messages == ["circuit breaker opened", "circuit breaker closed"]
+    assert caplog.messages == ["circuit breaker for bank opened", "circuit breaker for bank closed"]
 
 
 async def test_open_breaker_fails_fast_with_retry_after(
@@ -215,21 +219,24 @@ async def test_a_cancelled_trial_leaves_the_breaker_half_open(
     ids=lambda error: type(error).__name__,
 )
 async def test_short_deadlines_and_cancellations_are_not_counted(
-    breaker: CircuitBreaker, bank: FakeBankService, error: BaseException
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock, error: BaseException
 ) -> None:
-    await fail(breaker, bank, error, times=20)
+    impatient_client = RequestMetadata(deadline=clock.monotonic())
+    with use_request_metadata(impatient_client):
+        await fail(breaker, bank, error, times=20)
     assert breaker.state == "closed"
     await fail(breaker, bank, UnavailableError("down"), times=2)
-    await fail(breaker, bank, error, times=1)
+    with use_request_metadata(impatient_client):
+        await fail(breaker, bank, error, times=1)
     await fail(breaker, bank, UnavailableError("down"), times=1)
     assert breaker.state == "open"
 
 
-async def test_long_timeouts_open_the_breaker(
+async def test_own_timeouts_open_the_breaker(
     breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     async def time_out() -> str:
-        clock.advance(CONCLUSIVE_TIMEOUT_SECONDS)
+        clock.advance(0.1)
         raise InDoubtError("no response", code="grpc-deadline-exceeded")
 
     for _ in range(3):
@@ -300,3 +307,27 @@ async def test_slowness_alone_opens_no_breaker_by_default(clock: ManualClock) ->
 
     await (breaker := CircuitBreaker("bank", BreakerConfig(calls_min=1), clock)).call(slow)
     assert breaker.state == "closed"
+
+
+async def test_the_breaker_decorates_a_method(breaker: CircuitBreaker) -> None:
+    class Bill:
+        @breaker
+        async def split(self, *, guests: int) -> float:
+            return 12 / guests
+
+    assert list(inspect.signature(Bill().split).parameters) == ["guests"]
+    assert await Bill().split(guests=4) == 3
+
+    for error in (ZeroDivisionError, ZeroDivisionError, UnavailableError):  # Two of three calls have failed.
+        with pytest.raises(error):
+            await Bill().split(guests=0)
+
+
+async def stream_charges() -> AsyncIterator[str]:
+    yield "charged"
+
+
+@pytest.mark.parametrize("function", [lambda: None, lambda: (yield), stream_charges])
+def test_the_decorator_refuses_synchronous_functions_and_generators(breaker: CircuitBreaker, function: Any) -> None:
+    with pytest.raises(TypeError, match="only an `async def` without `yield`"):
+        breaker(function)

@@ -242,6 +242,13 @@ async def test_prepare_timeouts_do_not_open_the_circuit_breaker() -> None:
     assert await server.execute("confirm prepare", "another") is None
 
 
+async def test_retries_of_one_step_do_not_open_the_circuit_breaker() -> None:
+    server = FakeParticipantServer()
+    server.failure = InDoubtError("no response", code="grpc-deadline-exceeded")
+    for _ in range(20):
+        assert await server.execute("do immediate") is server.failure
+
+
 async def test_circuit_breaker_opens_on_failures_but_lets_confirms_through() -> None:
     server = FakeParticipantServer()
     server.failure = UnavailableError("connection refused")

@@ -10,6 +10,8 @@ from opentelemetry.trace import StatusCode
 
 from dockyard.batching.batcher import Batcher
 from dockyard.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.tracing import process_spans
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import (
@@ -36,16 +38,16 @@ def test_an_oversized_tracestate_is_not_sent_with_commands() -> None:
 
 
 @pytest.mark.parametrize("stored", ["", "nonsense", f"00-{'0' * 32}-{'b' * 16}-01"])
-def test_a_row_without_a_valid_traceparent_starts_no_trace(stored: str, spans: InMemorySpanExporter) -> None:
-    with in_trace(stored), tracer.start_as_current_span("query"):
-        assert current_ids() == ("", "")
+def test_a_row_without_a_valid_traceparent_has_no_trace(stored: str, spans: InMemorySpanExporter) -> None:
+    with in_trace(stored), child_span("query"):
+        assert not trace.get_current_span().get_span_context().is_valid
     assert parse_trace_id(stored) == ""
     assert spans.get_finished_spans() == ()
 
 
 def test_background_work_starts_no_trace(spans: InMemorySpanExporter) -> None:
     with use_context(UNTRACED), tracer.start_as_current_span("poll"):
-        pass
+        assert (current_ids(), current_traceparent(), save_context()) == (("", ""), "", {})
     with child_span("call without a parent"):
         pass
     assert spans.get_finished_spans() == ()
@@ -95,6 +97,25 @@ async def test_retries_are_events_on_the_current_span(spans: InMemorySpanExporte
     (span,) = spans.get_finished_spans()
     assert [event.name for event in span.events] == [names.ATTEMPT_FAILED, names.RETRY] * 2
     assert span.status.status_code is StatusCode.UNSET
+
+
+async def test_a_batch_without_a_sampled_item_keeps_a_real_trace() -> None:
+    async def handle(items: Sequence[str]) -> Sequence[str]:
+        return [current_traceparent()] * len(items)
+
+    batcher: Batcher[str, str] = Batcher("test", handle)
+
+    with in_trace(NOT_SAMPLED):
+        assert set(await asyncio.gather(batcher.submit("a"), batcher.submit("b"))) == {NOT_SAMPLED}
+
+
+@pytest.mark.parametrize("traceparent", [NOT_SAMPLED, ""], ids=["unsampled", "missing"])
+def test_an_event_that_is_not_sampled_is_processed_in_a_real_trace(traceparent: str) -> None:
+    event = DeliveredEvent("1", "orders", "OrderPlaced", "order", "ord_1", "", traceparent, b"", "orders", 1)
+
+    with use_context(UNTRACED), process_spans("shipping", [event]) as (delivery,):
+        assert current_traceparent() == delivery.traceparent != ""
+        assert delivery.traceparent.startswith(traceparent)
 
 
 async def test_a_batch_runs_in_its_first_sampled_trace_and_the_others_link_to_it(spans: InMemorySpanExporter) -> None:

@@ -320,12 +320,16 @@ class ExternalExecutor:
                 f"the idempotency key of {name} is older than its `key_lifetime`, so a retry could take effect twice:"
                 " look the call up in the outside system, and use `dockyard dead-letters resolve`"
             )
+
         deadline_at = min(deadline_at, now + key_seconds, now + timeout_seconds + settings.breakpoint_seconds)
+        step_seconds = min(self.functions.timeout_seconds, command.caller_seconds)
+        metadata = replace(current_request(), deadline=deadline_at, step_timeout_seconds=step_seconds)
+
         is_watched = self.functions.http_client_only and call.kind in FORWARD_KINDS
         self._calls_in_flight += 1
         try:
             with (
-                use_request_metadata(replace(current_request(), deadline=deadline_at)),
+                use_request_metadata(metadata),
                 watching_requests(
                     name, command.transaction_id, http_client_only=is_watched, is_in_doubt=call.is_in_doubt
                 ) as requests,

@@ -1,0 +1,53 @@
+"""The body of a response, which stays under its call's bulkhead, circuit breaker and deadline. See ADR 9."""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+
+import httpx
+
+from dockyard.errors import InDoubtError
+from dockyard.http.client_errors import to_http_error
+
+
+class GuardedResponseBody(httpx.AsyncByteStream):
+    """A response body that holds its bulkhead slot until it ends, and reports a stall or a break to the breaker.
+
+    Args:
+        peer: The dependency's name in errors.
+        stream: The unread body.
+        admission: Holds the slot and the breaker's outcome. It is left with the body's error, if there is one.
+        timeout_seconds: The time limit for the whole body. It can be infinite.
+    """
+
+    def __init__(
+        self, peer: str, stream: httpx.AsyncByteStream, admission: AsyncExitStack, timeout_seconds: float
+    ) -> None:
+        self._peer = peer
+        self._stream = stream
+        self._ends_at = None if timeout_seconds == math.inf else asyncio.get_running_loop().time() + timeout_seconds
+        self._admission = admission
+        self._admission.push_async_callback(stream.aclose)
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        try:
+            async with self._admission:
+                chunks = aiter(self._stream)
+                while (chunk := await self._read(chunks)) is not None:
+                    yield chunk
+        except InDoubtError as error:
+            raise to_http_error(error, [], is_in_doubt=True, is_read_only=False) from error
+
+    async def aclose(self) -> None:
+        """Release the connection and the slot. Closing a body early is not a failure."""
+        await self._admission.pop_all().aclose()  # A read that this breaks in another task then reports nothing.
+
+    async def _read(self, chunks: AsyncIterator[bytes]) -> bytes | None:
+        deadline = asyncio.timeout_at(self._ends_at)
+        try:
+            async with deadline:
+                return await anext(chunks, None)
+        except (httpx.TransportError, TimeoutError) as error:
+            code = "deadline-exceeded" if deadline.expired() else ""
+            raise InDoubtError(f"no complete response from {self._peer}: {type(error).__name__}", code=code) from error
