@@ -146,13 +146,11 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     skip_dead_letter(system, skipped)
     for order_id in (retried, skipped):
         customer.cancel(order_id)
+
+    # An abort would replace the dead letter, so park the flow without one.
+    park = "UPDATE dockyard.tracked_choreographies SET status = 'parked', failure_code = 'aborted-by-operator'"
+    run_sql(system.platform, "order", f"{park} WHERE transaction_id = '{closed}'")
     admin = system.http("order", admin=True)
-    admin.post(f"/v1/transactions/{closed}/compensate", json={"justification": "a test"}).raise_for_status()
-    run_sql(
-        system.platform,
-        "order",
-        "UPDATE dockyard.tracked_choreographies SET status = 'parked' WHERE status = 'aborted'",
-    )
     admin.post(f"/v1/transactions/{closed}/close", json=OPERATOR_REASON | {"force": True}).raise_for_status()
     asyncio.run(change_schema(system.platform, "shipping", "ALTER TABLE shipments DROP CONSTRAINT no"))
     return str(closed)

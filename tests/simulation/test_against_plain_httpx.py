@@ -299,3 +299,33 @@ def test_no_timeout_keeps_a_deadline_that_the_caller_has_set(our_client: OpenCli
 
     assert isinstance(ours.error, httpx.ReadTimeout)
     assert ours.seconds == pytest.approx(30)
+
+
+@both_clients
+def test_uploads_whose_source_fails_do_not_fail_the_next_calls(our_client: OpenClient) -> None:
+    async def produce() -> AsyncIterator[bytes]:
+        yield b"part"
+        raise FileNotFoundError
+
+    async def upload_and_call(client: httpx.AsyncClient) -> Call:
+        for _ in range(10):
+            with pytest.raises((FileNotFoundError, httpx.TransportError)):
+                await client.put("/", content=produce())
+        return await call(client)
+
+    assert apis.Healthy().serve(our_client, upload_and_call).error is None
+
+
+def test_redirects_share_a_deadline() -> None:
+    async def redirect(request: httpx.Request) -> httpx.Response:
+        await work_for(2)
+        return httpx.Response(307, headers={"Location": "/next"})
+
+    def open_client() -> httpx.AsyncClient:
+        transport = ResilientTransport("api", httpx.MockTransport(redirect), deadline_seconds=5)
+        return httpx.AsyncClient(base_url=URL, transport=transport, follow_redirects=True)
+
+    ours = apis.Healthy().serve(open_client, call)
+
+    assert isinstance(ours.error, httpx.ReadTimeout)
+    assert ours.seconds == pytest.approx(5)

@@ -190,3 +190,16 @@ def test_hanging_calls_neither_delay_nor_undo_a_recovery() -> None:
         assert api.breaker.state == "closed"
 
     run_in_virtual_time(run())
+
+
+async def test_a_retry_does_not_count_again_after_other_calls_have_succeeded() -> None:
+    breaker = CircuitBreaker("api")
+    records = range(50)
+    bad_records = records[::10]
+
+    for record in [*records, *bad_records]:
+        with suppress(ConnectionError), breaker.admit(key=record):
+            if record in bad_records:
+                raise ConnectionError
+
+    assert breaker.state == "closed"

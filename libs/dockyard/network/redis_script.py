@@ -77,6 +77,7 @@ class TimedRedisScript:
 async def _timeout_without_pauses(seconds: float) -> AsyncIterator[None]:
     """Limit a block like `asyncio.timeout`, but count each pause of the event loop as only one tick."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def tick(remaining_ticks: int) -> None:
         nonlocal timer

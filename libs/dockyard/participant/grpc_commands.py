@@ -309,9 +309,9 @@ def _error_result(error: DockyardError) -> participant_pb2.Result:
     all other attempts. The error's text comes from application code, so it is shortened and escaped.
     """
     match error:
-        case UnavailableError() | RequestInProgressError():
+        case UnavailableError():
             return _fault_result(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
-        case InDoubtError():
+        case InDoubtError() | RequestInProgressError():
             return _fault_result(participant_pb2.FAULT_KIND_IN_DOUBT, error)
         case _:
             details = islice(error.details.items(), DETAILS_MAX)

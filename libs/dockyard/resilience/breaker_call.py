@@ -16,6 +16,8 @@ from dockyard.resilience.failure_classification import INVALID_REQUEST_ERRORS, a
 
 # The codes of an `UnavailableError` for a call whose time ran out before it began.
 NOT_BEGUN_CODES = frozenset({"deadline-exceeded", "pool-timeout"})
+# The note on the error of a call that ended while the caller's own code was producing the request.
+REQUEST_BODY_NOTE = "The call ended while it was waiting for the source of the request's body."
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -55,6 +57,8 @@ class BreakerCall:
 
     def shows_health(self, error: BaseException) -> bool | None:
         """Return whether the call's error shows a healthy dependency, or None if it says nothing about it."""
+        if REQUEST_BODY_NOTE in getattr(error, "__notes__", ()):
+            return None
         if isinstance(error, asyncio.CancelledError):
             return False if self._has_timed_out() else None
         if _is_callers_fault(error):

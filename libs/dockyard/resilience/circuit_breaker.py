@@ -14,7 +14,7 @@ import asyncio
 import functools
 import inspect
 import math
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -69,8 +69,8 @@ class CircuitBreaker:
         self._failed_trials = _FailedTrials(self._config.calls_max)
         self._recoveries = 0
         self._asked_to_wait_until = -math.inf
-        # The keys of the calls that have failed since the last success.
-        self._failing_keys: set[Hashable] = set()
+        # The recent keys whose last call has failed. Their retries do not count as further failures in a row.
+        self._failing_keys: deque[Hashable] = deque(maxlen=self._config.calls_max)
         self._circuit = pybreaker.CircuitBreaker(fail_max=self._config.calls_min, listeners=[self._listener], name=peer)
 
     def _record(self, key: Hashable, healthy: bool) -> None:
@@ -87,11 +87,13 @@ class CircuitBreaker:
         with suppress(_FailedCallError, pybreaker.CircuitBreakerError), self._circuit.calling():
             if not healthy:
                 raise _FailedCallError
+
         if healthy:
-            self._failing_keys.clear()
+            if key in self._failing_keys:
+                self._failing_keys.remove(key)
             self._asked_to_wait_until = -math.inf
         elif self._circuit.current_state == STATE_CLOSED:
-            self._failing_keys.add(key)
+            self._failing_keys.append(key)
 
     @property
     def state(self) -> str:
@@ -207,6 +209,7 @@ class CircuitBreaker:
         if healthy:
             self._latest_trial = None
             self._failed_trials = _FailedTrials(self._config.calls_max)
+            self._failing_keys.clear()
             self._recoveries += 1
             self._end_open_period()
             self._tell_pybreaker(call.key, healthy)

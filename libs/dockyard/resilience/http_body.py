@@ -1,14 +1,15 @@
-"""The body of a response, which stays under its call's bulkhead, circuit breaker and deadline. See ADR 9."""
+"""Streamed bodies. A response's body is the dependency's responsibility, and a request's is the caller's. See ADR 9."""
 
 import asyncio
 import math
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, contextmanager
 
 import httpx
 
 from dockyard.errors import InDoubtError
 from dockyard.http.client_errors import to_http_error
+from dockyard.resilience.breaker_call import REQUEST_BODY_NOTE
 
 
 class GuardedResponseBody(httpx.AsyncByteStream):
@@ -51,3 +52,38 @@ class GuardedResponseBody(httpx.AsyncByteStream):
         except (httpx.TransportError, TimeoutError) as error:
             code = "deadline-exceeded" if deadline.expired() else ""
             raise InDoubtError(f"no complete response from {self._peer}: {type(error).__name__}", code=code) from error
+
+
+@contextmanager
+def watch_request_body(request: httpx.Request) -> Iterator[None]:
+    """Keep the block's error from counting against the breaker if the source of an upload has failed or stalled."""
+    source = request.stream
+    if isinstance(source, httpx.ByteStream) or not isinstance(source, httpx.AsyncByteStream):
+        yield
+        return
+
+    body = _WatchedRequestBody(source)
+    request.stream = body
+    try:
+        yield
+    except BaseException as error:
+        if body.is_waiting_for_source:
+            error.add_note(REQUEST_BODY_NOTE)
+        raise
+    finally:
+        if request.stream is body:  # `Request.aread` replaces the stream with its content.
+            request.stream = source
+
+
+class _WatchedRequestBody(httpx.AsyncByteStream):
+    def __init__(self, source: httpx.AsyncByteStream) -> None:
+        self._source = source
+        self.is_waiting_for_source = False
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        self.is_waiting_for_source = True
+        async for chunk in self._source:
+            self.is_waiting_for_source = False
+            yield chunk
+            self.is_waiting_for_source = True
+        self.is_waiting_for_source = False

@@ -3,12 +3,12 @@
 import asyncio
 import math
 from collections.abc import Callable, Hashable, Iterator
-from contextlib import AsyncExitStack, aclosing, contextmanager
+from contextlib import AbstractContextManager, AsyncExitStack, aclosing, contextmanager, nullcontext
 from dataclasses import dataclass, field
 
 import httpx
 from opentelemetry import baggage, propagate
-from opentelemetry.trace import Span
+from opentelemetry.trace import Span, get_current_span
 
 from dockyard.db.transaction_guard import read_only_calls as read_only_calls  # noqa: PLC0414  (exported)
 from dockyard.db.transaction_guard import refuse_outside_change
@@ -25,14 +25,17 @@ from dockyard.resilience.failure_classification import (
     RETRY_AFTER_SECONDS_MAX,
     response_failure,
 )
-from dockyard.resilience.http_body import GuardedResponseBody
+from dockyard.resilience.http_body import GuardedResponseBody, watch_request_body
 from dockyard.resilience.retry import DELAY_SECONDS_MAX
 from dockyard.telemetry import metrics, names
+from dockyard.telemetry.tracing import use_context
 
 BREAKER_KEY = "dockyard.breaker_key"
 """The name of a request extension. Failing requests with the same value count once towards opening the breaker."""
 # The request extension through which redirects inherit a default key: the `id` of the first request, and that key.
 _INHERITED_KEY = "dockyard.inherited_breaker_key"
+# The same for the deadline: the `id` of the previous request, and the seconds that it has left.
+_INHERITED_SECONDS = "dockyard.inherited_seconds"
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})  # RFC 9110 §9.2.1
 IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}  # RFC 9110 §9.2.2
@@ -116,7 +119,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
 
         try:
             async with AsyncExitStack() as admission:
-                response = await self._send_with_retries(request, call, admission)
+                with _use_forwarded_trace(request):
+                    response = await self._send_with_retries(request, call, admission)
                 self._guard_body(response, call, admission, elapsed_seconds=loop.time() - started_at)
             return response
         except (UnavailableError, InDoubtError) as error:
@@ -127,7 +131,11 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             call.attempt_errors.clear()
             call.seconds_left -= loop.time() - started_at
             # A redirect inherits the request's extensions.
-            request.extensions = {**request.extensions, EARLIER_ATTEMPT_IN_DOUBT: call.is_in_doubt}
+            request.extensions = {
+                **request.extensions,
+                EARLIER_ATTEMPT_IN_DOUBT: call.is_in_doubt,
+                _INHERITED_SECONDS: (id(request), call.seconds_left),
+            }
 
     async def aclose(self) -> None:
         """Close the connections."""
@@ -137,7 +145,10 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         refuse_change_in_transaction(request, self._policy.peer)
 
         is_in_doubt = bool(request.extensions.get(EARLIER_ATTEMPT_IN_DOUBT))
-        return HttpCall(self._deadline_seconds or math.inf, is_in_doubt)
+        previous_request_id, seconds_left = request.extensions.get(_INHERITED_SECONDS, (id(request), None))
+        if previous_request_id == id(request) or not self._deadline_seconds:
+            seconds_left = self._deadline_seconds or math.inf
+        return HttpCall(seconds_left, is_in_doubt)
 
     def _guard_body(
         self, response: httpx.Response, call: HttpCall, admission: AsyncExitStack, elapsed_seconds: float
@@ -217,7 +228,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             is_sent = call.is_in_doubt = True
 
         try:
-            response = await self._exchange(request, on_sending)
+            with watch_request_body(request):
+                response = await self._exchange(request, on_sending)
         except BaseException as error:  # Includes a cancellation while the client connects.
             call.attempt_errors.append(error)
             if not is_sent or isinstance(error, UnavailableError):
@@ -265,6 +277,13 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             raise
 
         self._ok_durations.observe(loop.time() - started_at)
+
+
+def _use_forwarded_trace(request: httpx.Request) -> AbstractContextManager[None]:
+    """Continue the trace of a `traceparent` header that the caller has set, unless there is a current span."""
+    if "traceparent" not in request.headers or get_current_span().get_span_context().is_valid:
+        return nullcontext()
+    return use_context(propagate.extract(request.headers))
 
 
 def _create_span_recorder(request: httpx.Request) -> ClientSpanRecorder:

@@ -106,3 +106,10 @@ async def test_polling_sends_no_placeholder_and_has_no_span(spans: InMemorySpanE
     assert first.split("-")[1] != second.split("-")[1]
     assert first.endswith("-00")
     assert spans.get_finished_spans() == ()
+
+
+async def test_a_header_that_the_caller_forwards_keeps_its_trace(spans: InMemorySpanExporter) -> None:
+    headers = {"traceparent": f"00-{'a' * 32}-{'b' * 16}-01"}
+    response = await create_client(lambda _: httpx.Response(200)).get(URL, headers=headers)
+
+    assert "a" * 32 in response.request.headers["traceparent"]
