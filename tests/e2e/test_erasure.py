@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
+import asyncpg
 import grpc
 import pytest
 
@@ -21,6 +22,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED
 from order.erasure_saga import ERASURE
+from shop.events.v1.events_pb2 import CheckoutAborted
 from shop.order.v1 import erasure_pb2, erasure_pb2_grpc
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.conftest import PlatformFactory
@@ -28,6 +30,8 @@ from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient
 from tests.e2e.test_demo import dockyard
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
+from tests.support.checkout_event_helpers import make_event
+from tests.support.event_delivery import insert_into_outbox
 from tests.support.running_service import rows
 from tests.support.shop_system import SHOP
 from tests.support.stored_text import keys_with, tables_with
@@ -127,6 +131,14 @@ def skip_dead_letter(system: RunningSystem, order_id: str) -> None:
     system.http("shipping", admin=True).post(path, json=OPERATOR_REASON).raise_for_status()
 
 
+async def publish_abort(platform: LocalPlatform, order_id: str) -> None:
+    connection = await asyncpg.connect(platform.database_urls["order"])
+    try:
+        await insert_into_outbox(connection, make_event(CheckoutAborted(order_id=order_id, code="aborted-by-operator")))
+    finally:
+        await connection.close()
+
+
 def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     """Leave the address in a dead letter, whose order is returned, and skip another one.
 
@@ -147,7 +159,7 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     for order_id in (retried, skipped):
         customer.cancel(order_id)
 
-    # An abort would replace the dead letter, so park the flow without one.
+    # An abort would replace the dead letter, so park the flow now, and leave its abort to `publish_abort`.
     park = "UPDATE dockyard.tracked_choreographies SET status = 'parked', failure_code = 'aborted-by-operator'"
     run_sql(system.platform, "order", f"{park} WHERE transaction_id = '{closed}'")
     admin = system.http("order", admin=True)
@@ -195,6 +207,7 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     assert shop.get("order", f"/v1/orders/{kept['order_id']}").json() == kept and grace.places() >= tables
 
     skip_dead_letter(system, dead_lettered)
+    asyncio.run(publish_abort(system.platform, dead_lettered))
     assert {warning.ids for warning in system.audit(allow_warnings=True).warnings} == {(dead_lettered,)}  # Its close.
     assert shop.place(customer=ada.id).json()["status"] == "confirmed"
     for name in SERVICE_NAMES:

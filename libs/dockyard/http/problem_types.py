@@ -233,7 +233,7 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "backpressure": ProblemType("Accepted work lags too far behind, so new work is rejected.", SLOW_DOWN),
     "overloaded": ProblemType("The service is overloaded and is shedding load.", SLOW_DOWN),
     "queue-timeout": ProblemType("The handler was too busy to begin the request in time.", SLOW_DOWN),
-    "pool-timeout": ProblemType("No connection to a required service became free in time.", RETRY),
+    "pool-timeout": ProblemType("No connection to a required service became free in time.", RETRY, SLOW_DOWN),
     "peer-unreachable": ProblemType("A required service cannot be reached.", RETRY),
     "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
     "unusable-response": ProblemType("A service's response is too large or cannot be decoded.", CHECK_OUTCOME),
