@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from dockyard.errors import InDoubtError
+from dockyard.errors import InDoubtError, RejectedError
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.request.metadata import RequestMetadata, use_request_metadata
 from dockyard.resilience import BREAKER_KEY, BreakerConfig, CircuitBreaker, ResilientTransport
@@ -65,6 +65,45 @@ def test_requests_with_one_key_count_once(paths: list[str], options: dict[str, A
         assert api.breaker.state == state
 
     run_in_virtual_time(run())
+
+
+@pytest.mark.parametrize(
+    ("paths", "state"),
+    [(["/moved"] * 5, "open"), (["/bad"] * 4 + ["/moved"], "open"), (["/moved", "/good"] * 10, "closed")],
+)
+def test_rare_requests_count_with_the_outcome_of_their_redirect(paths: list[str], state: str) -> None:
+    async def run() -> None:
+        api = GuardedApi()
+        for path in paths:
+            await work_for(2 * CONFIG.window_seconds)
+            await api.get_all(path)
+        assert api.breaker.state == state
+
+    run_in_virtual_time(run())
+
+
+@pytest.mark.parametrize(
+    ("errors", "is_failure"),
+    [
+        ([RejectedError("declined"), KeyError()], False),
+        ([ExceptionGroup("inner", [RejectedError("declined")])], False),
+        ([RejectedError("declined"), ConnectionError()], True),
+    ],
+)
+async def test_a_task_group_fails_only_if_one_of_its_errors_does(errors: list[Exception], is_failure: bool) -> None:
+    breaker = CircuitBreaker("api", BreakerConfig(calls_min=1, exclude=[KeyError]), CLOCK)
+
+    with pytest.raises(ExceptionGroup), breaker.admit():
+        raise ExceptionGroup("outer", errors)
+
+    assert (breaker.state != "closed") == is_failure
+
+
+def test_exclude_takes_only_exception_classes() -> None:
+    predicates: Any = [lambda error: True]
+
+    with pytest.raises(TypeError, match="exception classes"):
+        BreakerConfig(exclude=predicates)
 
 
 async def test_the_breaker_key_overrides_the_idempotency_key() -> None:

@@ -72,4 +72,13 @@ def _get_error_class(is_in_doubt: bool, httpx_class: type) -> type[DockyardError
     kind = HttpInDoubtError if is_in_doubt else HttpNotDeliveredError
     if issubclass(kind, httpx_class):
         return kind
-    return type(httpx_class.__name__, (kind, httpx_class), {})
+
+    def reduce(error: DockyardError) -> tuple[object, ...]:
+        """Tell `pickle` how to restore the error, because it cannot import this class."""
+        return _restore_error, (is_in_doubt, httpx_class, error.message), vars(error)
+
+    return type(httpx_class.__name__, (kind, httpx_class), {"__reduce__": reduce})
+
+
+def _restore_error(is_in_doubt: bool, httpx_class: type, message: str) -> DockyardError:
+    return _get_error_class(is_in_doubt, httpx_class)(message)

@@ -24,7 +24,7 @@ import pybreaker
 from pybreaker import STATE_CLOSED, STATE_OPEN
 
 from dockyard.clock import Clock, SystemClock
-from dockyard.errors import UnavailableError
+from dockyard.errors import UnavailableError, list_errors
 from dockyard.request.metadata import current_request
 from dockyard.request.time_limits import TimeLimit
 from dockyard.resilience.breaker_call import BreakerCall, target_of
@@ -71,12 +71,21 @@ class CircuitBreaker:
         self._asked_to_wait_until = -math.inf
         # The recent keys whose last call has failed. Their retries do not count as further failures in a row.
         self._failing_keys: deque[Hashable] = deque(maxlen=self._config.calls_max)
+        self._unreported_success: Hashable = None  # The key of the latest call, if that has succeeded.
         self._circuit = pybreaker.CircuitBreaker(fail_max=self._config.calls_min, listeners=[self._listener], name=peer)
 
     def _record(self, key: Hashable, healthy: bool) -> None:
         """Count a call's outcome in the closed state. pybreaker or the window may then open the breaker."""
-        if healthy or key not in self._failing_keys:
-            self._tell_pybreaker(key, healthy)
+        # A success may be a redirect whose target then fails. So pybreaker gets it with the next key's outcome.
+        if self._unreported_success not in {None, key}:
+            self._tell_pybreaker(self._unreported_success, healthy=True)
+        self._unreported_success = key if healthy else None
+
+        if healthy:
+            self._asked_to_wait_until = -math.inf
+        elif key not in self._failing_keys:
+            self._tell_pybreaker(key, healthy=False)
+
         if self._circuit.current_state == STATE_CLOSED:
             self._window.add(key, self._clock.monotonic(), healthy=healthy)
             if not healthy and self._window.exceeds_failure_rate:
@@ -91,7 +100,6 @@ class CircuitBreaker:
         if healthy:
             if key in self._failing_keys:
                 self._failing_keys.remove(key)
-            self._asked_to_wait_until = -math.inf
         elif self._circuit.current_state == STATE_CLOSED:
             self._failing_keys.append(key)
 
@@ -148,7 +156,7 @@ class CircuitBreaker:
             yield call
             healthy = not self._is_slow(call)
         except (Exception, asyncio.CancelledError) as error:
-            healthy = isinstance(error, self._excluded) or call.shows_health(error)
+            healthy = self._shows_health(call, error)
             if healthy is False and (wait_seconds := requested_wait_seconds(error)):
                 self._asked_to_wait_until = self._clock.monotonic() + wait_seconds
             raise
@@ -195,6 +203,13 @@ class CircuitBreaker:
             self._latest_trial = call
         return call
 
+    def _shows_health(self, call: BreakerCall, error: BaseException) -> bool | None:
+        """Like `BreakerCall.shows_health`, with the excluded classes. A group counts as the worst of its errors."""
+        verdicts = {isinstance(item, self._excluded) or call.shows_health(item) for item in list_errors(error)}
+        if False in verdicts:
+            return False
+        return True if True in verdicts else None
+
     def _end(self, call: BreakerCall, healthy: bool | None) -> None:
         if call.recoveries != self._recoveries:
             return  # The call belongs to an outage that is over.
@@ -211,6 +226,7 @@ class CircuitBreaker:
             self._failed_trials = _FailedTrials(self._config.calls_max)
             self._failing_keys.clear()
             self._recoveries += 1
+            self._asked_to_wait_until = -math.inf
             self._end_open_period()
             self._tell_pybreaker(call.key, healthy)
         elif call is self._latest_trial:
@@ -268,6 +284,8 @@ class BreakerConfig:
     def __post_init__(self) -> None:
         if not 0 < self.failure_rate <= 1 or min(self.calls_min, self.calls_max, self.window_seconds) <= 0:
             raise ValueError(f"a breaker needs a `failure_rate` of at most 1, and positive limits, not {self}")
+        if not all(map(inspect.isclass, self.exclude)):
+            raise TypeError(f"a breaker's `exclude` takes only exception classes, not {self.exclude!r}")
 
 
 class _CallOutcomeWindow:

@@ -22,6 +22,7 @@ from dockyard.resilience.http_transport import (
     RESPONSE_BYTES_MAX,
     HttpCall,
     ResilientTransport,
+    check_limits,
     refuse_change_in_transaction,
 )
 
@@ -64,6 +65,10 @@ class ResilientHttpClient(httpx.AsyncClient):
         **options: Any,
     ) -> None:
         check_http_options(policy.peer, options)
+        check_limits(
+            deadline_seconds=deadline_seconds, response_bytes_max=response_bytes_max, calls_max=policy.calls_max
+        )
+
         options = {name: value for name, value in options.items() if name not in REFUSED_OPTIONS}
         trust_env = options.get("trust_env", True)
         proxy = parse_proxy(policy.peer, options.pop("proxy", None) or (proxy_for(base_url) if trust_env else None))

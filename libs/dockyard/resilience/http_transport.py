@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable, Hashable, Iterator
-from contextlib import AbstractContextManager, AsyncExitStack, aclosing, contextmanager, nullcontext
+from contextlib import AsyncExitStack, aclosing, contextmanager
 from dataclasses import dataclass, field
 
 import httpx
@@ -36,6 +36,8 @@ BREAKER_KEY = "dockyard.breaker_key"
 _INHERITED_KEY = "dockyard.inherited_breaker_key"
 # The same for the deadline: the `id` of the previous request, and the seconds that it has left.
 _INHERITED_SECONDS = "dockyard.inherited_seconds"
+# The request extension with the `traceparent` header that this transport has set, and the caller has not.
+_OWN_TRACEPARENT = "dockyard.own_traceparent"
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})  # RFC 9110 §9.2.1
 IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}  # RFC 9110 §9.2.2
@@ -79,14 +81,17 @@ class ResilientTransport(httpx.AsyncBaseTransport):
 
     Args:
         peer: The dependency's name in errors and metrics, or a service's policy for it.
-        transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy` and `http2`
-            here. On the client, `proxy` would bypass this transport, and the others and `HTTPS_PROXY` have no effect.
+        transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy`, `limits` and
+            `http2` here. On the client, `proxy` bypasses this transport. The others and `HTTPS_PROXY` have no effect.
         attempts_max: The number of attempts per request, including the first. An open breaker ends them early.
         deadline_seconds: The limit for all attempts together, and for the body unless it is `text/event-stream`. By
             default, only httpx's timeouts end an attempt, and the delays together stay below `attempts_max` times the
             longest timeout and a second, or 10 seconds if that is more. The current request's deadline always applies.
         breaker: The thresholds of the circuit breaker. A request, `Idempotency-Key` or `BREAKER_KEY` counts once.
         calls_max: The bulkhead's limit on concurrent calls. Further calls wait, up to httpx's pool timeout.
+
+    Raises:
+        ValueError: If one of the limits is not above 0.
     """
 
     def __init__(
@@ -99,6 +104,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         breaker: BreakerConfig | None = None,
         calls_max: int = CONCURRENT_CALLS_MAX,
     ) -> None:
+        check_limits(attempts_max=attempts_max, deadline_seconds=deadline_seconds, calls_max=calls_max)
         if isinstance(peer, str):
             peer = CallPolicy(peer, breaker=CircuitBreaker(peer, breaker), calls_max=calls_max)
 
@@ -279,11 +285,19 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         self._ok_durations.observe(loop.time() - started_at)
 
 
-def _use_forwarded_trace(request: httpx.Request) -> AbstractContextManager[None]:
+@contextmanager
+def _use_forwarded_trace(request: httpx.Request) -> Iterator[None]:
     """Continue the trace of a `traceparent` header that the caller has set, unless there is a current span."""
-    if "traceparent" not in request.headers or get_current_span().get_span_context().is_valid:
-        return nullcontext()
-    return use_context(propagate.extract(request.headers))
+    is_forwarded = request.headers.get("traceparent") not in {None, request.extensions.get(_OWN_TRACEPARENT)}
+    if is_forwarded and not get_current_span().get_span_context().is_valid:
+        with use_context(propagate.extract(request.headers)):
+            yield
+        return
+
+    try:
+        yield
+    finally:
+        request.extensions = {**request.extensions, _OWN_TRACEPARENT: request.headers.get("traceparent")}
 
 
 def _create_span_recorder(request: httpx.Request) -> ClientSpanRecorder:
@@ -310,6 +324,13 @@ def _breaker_key(request: httpx.Request) -> Hashable:
         key = SingleRequestKey((request.method, request.url))
         request.extensions = {**request.extensions, _INHERITED_KEY: (id(request), key)}
     return key
+
+
+def check_limits(**limits: float | None) -> None:
+    """Raise `ValueError` unless each of a client's limits is None or above 0."""
+    for name, value in limits.items():
+        if value is not None and value <= 0:
+            raise ValueError(f"{name} must be above 0, not {value}")
 
 
 def refuse_change_in_transaction(request: httpx.Request, peer: str) -> None:

@@ -113,3 +113,13 @@ async def test_a_header_that_the_caller_forwards_keeps_its_trace(spans: InMemory
     response = await create_client(lambda _: httpx.Response(200)).get(URL, headers=headers)
 
     assert "a" * 32 in response.request.headers["traceparent"]
+
+
+async def test_a_request_that_is_sent_again_starts_a_new_trace(spans: InMemorySpanExporter) -> None:
+    client = create_client(lambda _: httpx.Response(200))
+    request = client.build_request("GET", URL)
+
+    for _ in range(3):
+        await client.send(request)
+
+    assert [span.parent for span in spans.get_finished_spans()] == [None] * 3
