@@ -146,7 +146,8 @@ class ChoreographyTracker:
     def on_abort(self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, failure)`, which commits with an abort, before the steps are compensated.
 
-        If it raises `RejectedError`, `ConflictError` or `NotFoundError` after a timeout, the flow is parked.
+        If it raises `RejectedError`, `ConflictError` or `NotFoundError` after a timeout, the flow is parked. It
+        cannot continue, because its late steps are skipped. So refuse only for a reason that an operator can remove.
         """
         return self._add_hook("on_abort", hook, "failure")
 
@@ -255,14 +256,21 @@ class ChoreographyTracker:
                 unit.defer(self._write_ends, _End(received.tx.id, failure.code if failure else ""))
 
     async def _wait(self, tx: Transaction, event: object) -> None:
-        """Begin the wait for a pending step, unless the event is a repeat or follows the step's outcome."""
+        """Begin the wait for a pending step, unless this or a later step has reported before.
+
+        Each participant has its own stream, so a later step's event can arrive first, as after a restart.
+        """
         step, waits_for = self._waits[type(event)]
-        ended_by = [step.completed.__name__, step.rejected.__name__]
-        if await tx.connection.scalar(sql.COUNT_EVENTS, {"id": tx.id, "events": [type(event).__name__, *ended_by]}) > 1:
+        steps = self.choreography.steps
+        reports = [event_type.__name__ for later in steps[steps.index(step) :] for event_type in later.events]
+        if await tx.connection.scalar(sql.COUNT_EVENTS, {"id": tx.id, "events": reports}) > 1:
             return
+
         until = await self._run_hook(type(event).__name__, tx, event)
         if not isinstance(until, datetime) or until.utcoffset() is None:
             raise TypeError(f"an `on_pending` hook must return a datetime with a time zone, not {until!r}")
+
+        ended_by = [step.completed.__name__, step.rejected.__name__]
         deadline_at = until + WAIT_GRACE - tx.unit.context.time_offset
         values = {"id": tx.id, "waits_for": waits_for, "ended_by": ended_by, "deadline_at": deadline_at}
         self._set_timers(tx.unit, await tx.connection.execute(sql.WAIT, values))
@@ -349,7 +357,8 @@ class ChoreographyTracker:
             async with tx.unit.savepoint():
                 await self.abort(tx, tx.id, code, message)
         except (RejectedError, ConflictError, NotFoundError) as error:
-            await _park(tx, f"the choreography stalled and cannot be aborted: {error.message}")
+            remedy = "its late steps are skipped, so remove the reason why `on_abort` refuses, and compensate it"
+            await _park(tx, f"the choreography stalled and cannot be aborted: {error.message}; {remedy}")
         else:
             extra = {"transaction_id": tx.id, "code": code}
             tx.after_commit(lambda: log.warning("stalled choreography aborted", extra=extra))
