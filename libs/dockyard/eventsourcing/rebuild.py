@@ -9,8 +9,8 @@ Where the handler's session names a live table with its schema, the name is repl
 3.  In one transaction: lock the live checkpoint, catch up with it, swap the tables and the checkpoint, and drop the
     schema.
 
-Queries see no change until step 3 commits. After a crash the schema remains, and the next attempt resumes from it. See
-ADR 8.
+Queries see no change until step 3 commits. After a crash the schema remains, and a request with the same idempotency
+key resumes from it. See ADR 8.
 """
 
 import re
@@ -47,7 +47,7 @@ SCHEMA_PREFIX = "rebuilding_"
 BOOKKEEPING_TABLES = ("dockyard.projections", "dockyard.quarantined_streams")
 # Approximate duration of one catch-up phase. The client repeats its request until the rebuild is done.
 TIME_SLICE_SECONDS = 1.0
-# An attempt that has not been resumed for this long has expired, and another attempt may take over its work.
+# An attempt that has not been resumed for this long has expired, and another attempt may replace it.
 ATTEMPT_TIMEOUT_SECONDS = 10.0
 
 AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP = (
@@ -175,7 +175,7 @@ class ProjectionRebuilder:
     async def resume(self, key: str, *, force: bool) -> RebuildProgress:
         """Start or continue the read model rebuild identified by an idempotency key, and return its progress.
 
-        Call repeatedly with the same key until `is_done` is true. The work of an expired attempt is taken over.
+        Call repeatedly with the same key until `is_done` is true. The work of an expired attempt is discarded.
 
         Raises:
             ConflictError: If another attempt is active, a dependent object or missing privilege prevents the rebuild,
@@ -269,7 +269,7 @@ class ProjectionRebuilder:
     async def _claim(self, database: Database, attempt_id: str) -> bool:
         """Make the rebuild attempt `attempt_id` the owner of a read model's rebuild, or return True if it has finished.
 
-        Creates the rebuild schema if it is missing or outdated, and takes over the work of an expired attempt.
+        Creates the rebuild schema if it is missing, is outdated, or belongs to an expired attempt.
 
         Raises:
             ConflictError: If another attempt is active.
@@ -278,13 +278,18 @@ class ProjectionRebuilder:
             await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
             if await connection.scalar(SELECT_BUILT_BY, {"table": self._tables[0].full_name}) == attempt_id:
                 return True
+
             existing = await _find_attempt(connection)
-            if existing and existing.run != attempt_id and not existing.is_expired:
-                raise ConflictError(
-                    f"another rebuild of {self._projection} is running; "
-                    f"if it has stopped, retry in {ATTEMPT_TIMEOUT_SECONDS:.0f} s",
-                    code="rebuild-running",
-                )
+            if existing and existing.run != attempt_id:
+                if not existing.is_expired:
+                    raise ConflictError(
+                        f"another rebuild of {self._projection} is running; "
+                        f"if it has stopped, retry in {ATTEMPT_TIMEOUT_SECONDS:.0f} s",
+                        code="rebuild-running",
+                    )
+                # An earlier release may have written its rows, with the bug that this attempt is meant to repair.
+                await self._run_step(connection, "discard", attempt_id)
+
             # Keeps the copies of an earlier request, unless the definition of the live tables has changed since.
             await self._run_step(connection, "prepare", attempt_id)
             is_resumed = await connection.count(DELETE_ATTEMPT)

@@ -37,7 +37,8 @@ def rebuild_projection(
 ) -> None:
     """Rebuild a read model from events, without downtime.
 
-    Queries use the old read model until the new one is complete. If the command is interrupted, run it again to resume.
+    Queries use the old read model until the new one is complete. An interrupted rebuild resumes only if you run it
+    again with the same `--idempotency-key`. Do not reuse a key after a release that changes the projection.
     """
     api, name = _find_projection(home, url, name)
     clock, started_at = SystemClock(), SystemClock().monotonic()

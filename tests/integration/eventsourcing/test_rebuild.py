@@ -142,6 +142,18 @@ async def test_second_rebuild_conflicts_until_the_first_is_abandoned(trips: Trip
     await rebuild(trips.view, "second")
 
 
+async def test_a_new_rebuild_keeps_no_rows_of_an_abandoned_one(trips: TripService) -> None:
+    expected = await book(trips, "a", 3)
+    async with long_running_read(trips):
+        assert not (await trips.view.rebuild("before the fix")).is_done
+    await trips.rows("UPDATE rebuilding_trip_view.trip_rows SET status = 'written by a bug'")
+    await trips.rows("UPDATE rebuilding_trip_view.rebuild_run SET last_progress_at = now() - interval '1 minute'")
+
+    await rebuild(trips.view, "after the fix")
+
+    assert await trips.rows(SELECT_TRIPS) == expected
+
+
 @pytest.mark.sweep
 async def test_requests_with_one_key_share_one_rebuild(trips: TripService) -> None:
     expected = await book(trips, "a", 10)
