@@ -133,7 +133,7 @@ services:
     command:
       - postgres
       - --listen_addresses=*
-      - --max_connections=212
+      - --max_connections=224
       # Two-phase commit needs one per participant for each transaction in flight.
       - --max_prepared_transactions=256
       - --log_error_verbosity=terse

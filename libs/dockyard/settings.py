@@ -281,7 +281,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
     )
     database_pool_size: int = Field(
-        default=8, ge=1, le=100, description="Size of the main connection pool. A replica opens up to 8 more."
+        default=8, ge=1, le=100, description="Size of the main connection pool. A replica opens up to 9 more."
     )
     handler_timeout_seconds: float = Field(
         default=4.5,

@@ -6,8 +6,12 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 
 import asyncpg
+import pytest
 
+from dockyard import Service
 from dockyard.db.database import Database
+from dockyard.jobs.queue import JobKind, JobQueue
+from dockyard.jobs.table import Job
 from dockyard.saga.log import LogAppendRequest, LogRecord, Room, SagaInstance
 from dockyard.saga.log_entries import Ended
 from dockyard.saga.postgres_log import PostgresSagaLog, insert_sagas
@@ -19,12 +23,26 @@ from tests.integration.payment.test_api import build_command, execute_batch
 from tests.integration.psp.api_harness import serve_psp
 from tests.support import kept_connections
 from tests.support.participant_commands import CONFIRM, RESERVE
+from tests.support.running_service import run_service
 from tests.support.shop_system import migrations_of
 from tests.support.waiting import until
 
 # By default, PostgreSQL may keep a statement's plan from its sixth execution on.
 CALLS_BEFORE_GROWTH = 8
 ROW_COUNT = 5_000
+JOB_COUNT = 50_000
+# The kind, the due time and the flag `parked` of jobs that a poll must not read.
+JOB_BACKLOGS = {
+    "later": "'test:work', now() + interval '1 day', false",
+    "due": "'test:work', now(), false",
+    "of another kind": "'test:other', now(), false",
+    "parked": "'test:work', now(), true",
+    "behind their keys": "'test:work', NULL, false",
+}
+INSERT_IDLE_JOBS = """
+    INSERT INTO dockyard.jobs (kind, key, due_at)
+    SELECT 'test:work', 'recurring ' || number, now() + interval '1 hour' FROM generate_series(1, $1::int) AS number
+"""
 COUNT_OTHER_SESSIONS = (
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
 )
@@ -102,6 +120,40 @@ async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> No
 
     await call_while_tables_grow(url, start_and_end, {"dockyard.sagas": "saga_id", "dockyard.saga_log": "saga_id"})
     await database.close()
+    assert await find_scanned_tables(url) == []
+
+
+@pytest.mark.parametrize("idle_job_count", [0, 1])
+@pytest.mark.parametrize("backlog", JOB_BACKLOGS)
+async def test_the_poll_of_an_idle_job_queue_scans_no_backlog(
+    make_database: DatabaseFactory, backlog: str, idle_job_count: int
+) -> None:
+    url = await make_database("jobs", seed_sql=("SELECT 1",))
+    attempts: list[Job] = []
+    async with connect(url) as connection:
+        await connection.execute("ALTER TABLE dockyard.jobs SET (autovacuum_enabled = false)")
+        await connection.execute(INSERT_IDLE_JOBS, idle_job_count)
+        await connection.execute("VACUUM ANALYZE dockyard.jobs")
+
+    async def stop_after_one_attempt(job: Job) -> None:
+        attempts.append(job)
+        polling.cancel()
+
+    async with run_service(Service("jobs"), url) as running:
+        queue = running.context.get(JobQueue)
+        queue.declare(JobKind("test:work", stop_after_one_attempt, "jobs"))
+        for _ in range(CALLS_BEFORE_GROWTH):
+            assert await queue.run_due() == 0
+
+        await running.rows(
+            "INSERT INTO dockyard.jobs (kind, due_at, parked, key)"  # noqa: S608
+            f" SELECT {JOB_BACKLOGS[backlog]}, number FROM generate_series(1, {JOB_COUNT}) AS number"
+        )
+        await running.rows("INSERT INTO dockyard.jobs (kind, key) VALUES ('test:work', 'last')")
+        async with asyncio.TaskGroup() as tasks:
+            polling = tasks.create_task(queue.run_due())
+
+    assert attempts
     assert await find_scanned_tables(url) == []
 
 

@@ -29,7 +29,7 @@ spec:
           args:
             - postgres
             - --listen_addresses=*
-            - --max_connections=404
+            - --max_connections=428
             # Two-phase commit needs one per participant for each transaction in flight.
             - --max_prepared_transactions=256
             - --log_error_verbosity=terse

@@ -22,7 +22,10 @@ T = TypeVar("T")
 
 # One connection for notifications and one for lease renewal, in a pool of their own so that load cannot delay them.
 CLUSTER_POOL_SIZE = 2
-SHORT_LOCK_POOL_SIZE, RESERVED_POOL_SIZE = 4, 2
+SHORT_LOCK_POOL_SIZE = 4
+RESERVED_POOL_SIZE = 2
+# The job queue's poll takes several times as long to plan as to run, so it has a connection that caches plans.
+JOBS_POOL_SIZE = 1
 # For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
 SHORT_LOCK_TIMEOUT_SECONDS = 0.1
 # The admin route that makes a service read its `time_offset` again. It exists only with a development key.
@@ -43,6 +46,7 @@ class FrameworkContext(ServiceContext):
         short_lock_database: A small pool with a short lock timeout, for handlers that must not wait for locks.
         reserved_database: A small pool without handlers, for the saga log, outside calls and prepared transactions.
         cluster_database: A small pool for leases and notifications.
+        jobs_database: One connection for the poll that claims jobs.
         time_offset: How far `tx.now` is ahead of `clock`, because a test has advanced the time. Otherwise zero.
         time_hooks: Called after a test has moved the due times.
     """
@@ -67,7 +71,10 @@ class FrameworkContext(ServiceContext):
             SHORT_LOCK_POOL_SIZE, application, timeouts=short_lock, pool="short_lock"
         )
         self.cluster_database = open_pool(CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster")
-        for pool in (database, self.short_lock_database, self.reserved_database, self.cluster_database):
+        self.jobs_database = open_pool(JOBS_POOL_SIZE, application, pool="jobs", cache_plans=True)
+
+        small_pools = (self.short_lock_database, self.reserved_database, self.cluster_database, self.jobs_database)
+        for pool in (database, *small_pools):
             lifecycle.exit_stack.push_async_callback(pool.close)
 
         get_certificate_store(settings.tls_directory)  # Refuses invalid certificates at startup.

@@ -69,6 +69,9 @@ _IS_SUSPECT = f"open_attempts >= {SUSPECT_INTERRUPTIONS}"
 _IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
 # Suspects take their kind's slots first, while their shares fit in `room`.
 # If a job's transaction has outlasted its lease and still runs, this only renews the lease.
+#
+# The plan is cached, perhaps while the table is empty and all indexes cost the same. So each read must suit only one
+# index, and `coalesce` hides its other conditions from the planner.
 CLAIM = text(
     f"""
     WITH wanted AS (
@@ -78,7 +81,7 @@ CLAIM = text(
     ), due_suspect AS MATERIALIZED (
         SELECT id, kind, due_at, greatest(open_attempts, (TABLE first_level)) AS level,
                row_number() OVER (PARTITION BY kind ORDER BY due_at, id) AS place
-          FROM (SELECT * FROM dockyard.jobs WHERE kind = ANY(:kinds) AND {_IS_DUE} AND {_IS_SUSPECT}
+          FROM (SELECT * FROM dockyard.jobs WHERE {_IS_SUSPECT} AND coalesce(kind = ANY(:kinds) AND {_IS_DUE}, false)
                    FOR UPDATE SKIP LOCKED) AS due
     ), suspect AS MATERIALIZED (
         SELECT * FROM (SELECT id, kind, level, sum({SHARE_SQL}) OVER (ORDER BY due_at, id) AS shares
@@ -90,7 +93,8 @@ CLAIM = text(
              ORDER BY due_at, id LIMIT slots - (SELECT count(*) FROM suspect WHERE kind = wanted.kind)
                FOR UPDATE SKIP LOCKED) AS due
     ), running AS MATERIALIZED (
-        SELECT id FROM dockyard.jobs WHERE {IS_CURRENT_SQL} AND due_at < now() + interval '{RENEWAL_SECONDS} s'
+        SELECT id FROM dockyard.jobs
+         WHERE {IS_CURRENT_SQL} AND coalesce(due_at < now() + interval '{RENEWAL_SECONDS} s', false)
            FOR UPDATE SKIP LOCKED
     ), picked AS MATERIALIZED (
         SELECT id, level, pg_try_advisory_xact_lock({RUNNING_LOCK_SQL}) AS is_free
@@ -101,7 +105,8 @@ CLAIM = text(
        SET due_at = now() + make_interval(secs => lease_seconds), attempt = attempt + is_free::int,
            open_attempts = CASE WHEN is_free THEN level + 1 ELSE open_attempts END
       FROM picked, wanted
-     WHERE jobs.id = ANY(ARRAY(SELECT id FROM picked)) AND (jobs.id, jobs.kind) = (picked.id, wanted.kind)
+     WHERE jobs.id = ANY(ARRAY(SELECT id FROM picked)) AND jobs.id = picked.id
+       AND coalesce(jobs.kind = wanted.kind, false)
     RETURNING is_free, attributes::text, jobs.id, attempt, jobs.kind, key, data, traceparent,
               level, failures, coalesce(extract(epoch FROM now() - failing_since)::float8, 0),
               extract(epoch FROM now() - added_at)::float8
@@ -293,7 +298,7 @@ class JobQueue:
             "excluded": [*self._running, *(job.id for job in unstored), *excluded],
             "room": min(self._suspects.room, 1.0 - claimed_shares),  # A claimed job may not have begun yet.
         }
-        async with self._context.database.read() as connection:
+        async with self._context.jobs_database.read() as connection:
             rows = await connection.execute(CLAIM, values)
         jobs = [_to_job(claimed_at, *columns) for is_free, *columns in rows if is_free]
         if len(jobs) < len(rows):

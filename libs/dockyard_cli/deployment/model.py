@@ -20,7 +20,7 @@ from dockyard_cli.deployment_secrets import (
 from dockyard_cli.local.service_config import PORT_SETTINGS
 from dockyard_cli.system import FILE_NAME, FIRST_DEFAULT_PORT, DeployOptions, ServiceSpec, System, SystemFileError
 
-CONNECTIONS_PER_REPLICA = 16
+CONNECTIONS_PER_REPLICA = 17
 # For migrations, the audit and administrators.
 SPARE_CONNECTIONS = 20
 MIGRATION_MEMORY_MIB_MIN = 192

@@ -25,9 +25,9 @@ POSTGRES_PORT = 8110
 REDIS_PORT = 8111
 TRACES_PORT = 8112
 CONSOLE_PORT = 8100
-# A service process has up to 16 pooled connections (8 main, 4 short-lock, 2 reserved, 2 cluster), and opens occasional
-# ones for rebuilds and admin actions.
-CONNECTIONS_PER_PROCESS = 18
+# A service process has up to 17 pooled connections (8 main, 4 short-lock, 2 reserved, 2 cluster, 1 jobs), and opens
+# occasional ones for rebuilds and admin actions.
+CONNECTIONS_PER_PROCESS = 19
 # The WAL can reach about twice max_wal_size, or 4 GB, and a slow machine replays 10 MB per second.
 RECOVERY_TIMEOUT_SECONDS = 400.0
 # In a rolling restart, the old process keeps serving for the shutdown delay. It then has the drain time to finish its

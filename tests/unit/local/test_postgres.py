@@ -4,7 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.context.framework_context import CLUSTER_POOL_SIZE, RESERVED_POOL_SIZE, SHORT_LOCK_POOL_SIZE
+from dockyard.context.framework_context import (
+    CLUSTER_POOL_SIZE,
+    JOBS_POOL_SIZE,
+    RESERVED_POOL_SIZE,
+    SHORT_LOCK_POOL_SIZE,
+)
 from dockyard.settings import ServiceSettings
 from dockyard_cli.commands.up import REPLICAS_MAX
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -50,6 +55,6 @@ def test_password_is_url_encoded_and_hidden_from_repr() -> None:
 @pytest.mark.parametrize("processes", [5, 10, 4 * REPLICAS_MAX + 1])
 def test_max_connections_covers_all_replicas(tmp_path: Path, processes: int) -> None:
     config = postgres_config(PlatformHomeDirectory(tmp_path), PersistentPortsAndSecrets(), processes)
-    small_pools = SHORT_LOCK_POOL_SIZE + RESERVED_POOL_SIZE + CLUSTER_POOL_SIZE
+    small_pools = SHORT_LOCK_POOL_SIZE + RESERVED_POOL_SIZE + CLUSTER_POOL_SIZE + JOBS_POOL_SIZE
     connections = ServiceSettings.model_fields["database_pool_size"].default + small_pools
     assert int(dict(config.settings)["max_connections"]) > processes * connections
