@@ -145,7 +145,7 @@ docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check i
 	$(BIN)/python -m docs.builder
 
 .PHONY: costs
-costs: $(CLI) ## Count the statements, commits, tasks and calls of a saga and an order, and compare them with the accepted figures
+costs: $(CLI) ## Count the statements, commits, tasks and calls of a saga, a group and an order, and compare them with the accepted figures
 	@$(BIN)/python -m lab.benchmarks.costs $(ARGS)
 
 .PHONY: ci

@@ -126,7 +126,7 @@ CI_STAGES = (
         "The unit tests, and a test of each guarantee and pattern on real servers, with the newest Python if installed",
         "make test WARNINGS= $(if [ -f .venv/newest/.installed ]; then echo VENV=.venv/newest; fi)",
     ),
-    Stage("costs", "The counts of a saga, an order and the idle shop have not risen", "make costs"),
+    Stage("costs", "The counts of a saga, a group of commands and the idle shop have not risen", "make costs"),
     Stage(
         "test-rest",
         "The other tests, and crashes and faults: every coordination mode, kind of crash point and kind of fault",

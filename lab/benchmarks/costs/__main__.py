@@ -31,7 +31,7 @@ def main(
     accept: Annotated[bool, typer.Option("--accept", help="Write the counts to figures.txt.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Count the work of one saga, one order and the idle shop, and compare it with the accepted figures.
+    """Count the work of a saga, a group of commands, an order and the idle shop, and compare it with the figures.
 
     Exits with code 1 if a count is more than 15% above its figure, or if a count or a figure is missing.
     """

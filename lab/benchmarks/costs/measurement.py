@@ -1,7 +1,7 @@
-"""The measurement of what one saga, one order and the idle shop cost.
+"""The measurement of what one saga, one group of commands, one order and the idle shop cost.
 
-The services also work on timers, and a slow machine fits more of that work into a saga. A saga is short, so the
-cheapest of many has met no timer. An order's background work lasts longer than the timers' intervals. The shop
+The services also work on timers, and a slow machine fits more of that work into a saga. A saga or a group is short,
+so the cheapest of many has met no timer. An order's background work lasts longer than the timers' intervals. The shop
 therefore gets one order a second, and its quietest second is compared with that of the idle shop.
 """
 
@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from itertools import count, filterfalse, islice
+from itertools import filterfalse, islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.parse import urlsplit
@@ -20,9 +20,10 @@ from dockyard.telemetry.names import METRIC_GRPC_CALLS
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
 from lab.benchmarks.costs.figures import GRPC_CALLS, ROUND_TRIPS, Costs
+from lab.benchmarks.costs.fixed_groups import GROUPS, UNHURRIED_SETTINGS, FixedGroup, open_group_sender
 from lab.benchmarks.costs.meter import Meter, counting_entry_point, log_statements
-from lab.benchmarks.peers.checkout_steps import COMMAND, DIRECT, FORMS, is_rejected
-from lab.benchmarks.peers.databases import PREFIX, create_databases
+from lab.benchmarks.peers.checkout_steps import is_rejected
+from lab.benchmarks.peers.databases import PREFIX
 from lab.benchmarks.peers.engine_launcher import EngineLauncher
 from lab.benchmarks.peers.load_generator import RunningEngine
 from lab.load.closed_loop import place_over_http
@@ -33,12 +34,14 @@ from lab.runner import POSTGRES, LocalRunner, Runner, start_runner
 from shop.coordination_modes import CoordinationMode
 from shop.service_names import SERVICE_NAMES
 
-SAGA_SUBJECTS = {
-    DIRECT: "saga, direct start",
-    COMMAND: "saga, command start",
-}
+# The names of the peer benchmark's two forms, and of their databases.
+ACROSS_SERVICES = "remote"
+IN_ONE_PROCESS = "local"
 MODES = (CoordinationMode.ORCHESTRATED, CoordinationMode.CHOREOGRAPHED)
-SAGA_COUNT, ORDER_COUNT, IDLE_SECONDS = 30, 10, 12
+SAGA_COUNT = 30
+GROUP_COUNT = 20
+ORDER_COUNT = 10
+IDLE_SECONDS = 12
 # The idle shop's figure is that of its quietest period of this length, so it omits the timers that fire less often.
 IDLE_PERIOD_SECONDS = 5
 SECONDS = "seconds"
@@ -66,10 +69,9 @@ class CostMeasurement:
         self._directory = directory
         self._stack = stack
         self._log = platform.home.log(POSTGRES)
-        databases = [urlsplit(url).path.lstrip("/") for url in platform.database_urls.values()]
-        self._shop_meter = Meter(directory, map(platform.pid, platform.processes), self._log, databases)
+        self._databases = {name: urlsplit(url).path.lstrip("/") for name, url in platform.database_urls.items()}
+        self._shop_meter = Meter(directory, map(platform.pid, platform.processes), self._log, self._databases.values())
         self._connection = stack.enter_context(closing(HttpConnection(*runner.addresses["order"])))
-        self._saga_numbers = filterfalse(is_rejected, count())
 
     async def run(self) -> Costs:
         await log_statements(self._platform.state.postgres_url)
@@ -77,34 +79,65 @@ class CostMeasurement:
         orders = {mode: next(self._runner.generate_orders(mode.value)) for mode in MODES}
         for order in orders.values():
             await self._place(order)
+
         # This comes first, before the timers that fire once a minute.
         self._runner.on_progress("measuring the idle shop, and starting the services of the peer benchmark")
-        idle, engines = await asyncio.gather(self._measure_shop(IDLE_SECONDS), self._start_engines())
-        costs = {SAGA_SUBJECTS[form]: await self._measure_saga(form, engines[form]) for form in FORMS}
+        launcher = self._create_launcher()
+        idle, remote, local = await asyncio.gather(
+            self._measure_shop(IDLE_SECONDS),
+            launcher.dockyard_across_services(ACROSS_SERVICES),
+            launcher.dockyard_in_one_process(IN_ONE_PROCESS),
+        )
+
+        self._runner.on_progress("measuring: sagas")
+        costs = {
+            "saga, across services": await self._measure_saga(remote, [ACROSS_SERVICES, f"{ACROSS_SERVICES}_steps"]),
+            "saga, in one process": await self._measure_saga(local, [IN_ONE_PROCESS]),
+        }
+
         for mode, order in orders.items():
             self._runner.on_progress(f"measuring: order, {mode}")
             costs[f"order, {mode}"] = _subtract_idle(await self._measure_shop(ORDER_COUNT, order), idle)
+
+        for group in GROUPS:
+            self._runner.on_progress(f"measuring: {group.subject}")
+            costs[group.subject] = await self._measure_group(group)
+
         periods = _differences(idle.readings, IDLE_PERIOD_SECONDS)
         rate = min(period[ROUND_TRIPS] / period[SECONDS] for period in periods)
         return costs | {"idle shop, each second": {ROUND_TRIPS: round(rate)}}
 
-    async def _start_engines(self) -> dict[str, RunningEngine]:
-        urls = await create_databases(self._platform.state.postgres_url, FORMS)
-        launcher = EngineLauncher(self._stack, self._platform.home.logs, urls)
-        starts = (launcher.dockyard(form, counting_entry_point(self._directory)) for form in FORMS)
-        return dict(zip(FORMS, await asyncio.gather(*starts), strict=True))
+    def _create_launcher(self) -> EngineLauncher:
+        return EngineLauncher(
+            self._stack,
+            self._platform.home.logs,
+            self._platform.state.postgres_url,
+            entry_point=counting_entry_point(self._directory),
+            loses_response=False,
+        )
 
-    async def _measure_saga(self, form: str, engine: RunningEngine) -> dict[str, int]:
-        self._runner.on_progress(f"measuring: {SAGA_SUBJECTS[form]}")
+    async def _measure_saga(self, engine: RunningEngine, databases: Sequence[str]) -> dict[str, int]:
+        numbers = filterfalse(is_rejected, engine.numbers)
         with closing(HttpConnection(HOST, engine.port)) as connection:
-            await engine.place_order(connection, next(self._saga_numbers))
-            meter = Meter(self._directory, engine.pids, self._log, [PREFIX + form])
+            await engine.place_order(connection, next(numbers))
+            meter = Meter(self._directory, engine.pids, self._log, [PREFIX + name for name in databases])
+
             readings = []
-            for number in islice(self._saga_numbers, SAGA_COUNT):
+            for number in islice(numbers, SAGA_COUNT):
                 await engine.place_order(connection, number)
                 readings.append(meter.read())
-        sagas = _differences(readings)
-        return {name: round(min(saga[name] for saga in sagas)) for name in sagas[0]}
+        return _find_lowest(readings)
+
+    async def _measure_group(self, group: FixedGroup) -> dict[str, int]:
+        service = group.action.participant
+        meter = Meter(self._directory, [self._platform.pid(service)], self._log, [self._databases[service]])
+
+        readings = []
+        async with open_group_sender(self._platform, group) as send:
+            for _ in range(GROUP_COUNT):
+                await send()
+                readings.append(meter.read())
+        return _find_lowest(readings)
 
     async def _place(self, order: GeneratedOrder) -> None:
         new_order = replace(order, key=self._runner.new_key_prefix())
@@ -134,6 +167,12 @@ def _differences(readings: Sequence[Counts], step: int = 1) -> list[Counts]:
     return [{name: after[name] - before[name] for name in after} for before, after in pairs]
 
 
+def _find_lowest(readings: Sequence[Counts]) -> dict[str, int]:
+    """Return the lowest rise of each count from one reading to the next."""
+    periods = _differences(readings)
+    return {name: round(min(period[name] for period in periods)) for name in periods[0]}
+
+
 def _subtract_idle(busy: ShopSeries, idle: ShopSeries) -> dict[str, int]:
     """Return the cost of one order: the quietest second with an order, less the quietest one without."""
     busy_periods, idle_periods = _differences(busy.readings), _differences(idle.readings)
@@ -156,5 +195,8 @@ def measure_costs() -> Costs:
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="dockyard-costs-")))
         entry_points = dict.fromkeys(SERVICE_NAMES, counting_entry_point(directory))
         options = PlatformOptions(fork_at_startup=True, entry_points=entry_points)
+        for group in GROUPS:
+            options = options.with_settings(group.action.participant, **UNHURRIED_SETTINGS)
+
         runner = stack.enter_context(start_runner(options, Runner))
         return uvloop.run(measure(runner, directory))

@@ -49,8 +49,9 @@ class Meter:
         self._in_transaction: set[str] = set()
         self._sql = Counter({ROUND_TRIPS: 0, COMMITS: 0})
         for file in self._files:
-            file.write_bytes(bytes(COUNTERS.size))
-            os.kill(int(file.name), signal.SIGUSR2)
+            if not file.exists():  # Otherwise another meter has started the counting.
+                file.write_bytes(bytes(COUNTERS.size))
+                os.kill(int(file.name), signal.SIGUSR2)
 
     def read(self) -> dict[str, float]:
         """Return each count so far, by its name."""

@@ -1,8 +1,8 @@
 """A benchmark of the same four-step saga on Dockyard, Restate and DBOS (`make bench-peers`).
 
-Dockyard runs the saga with two kinds of start. Each round measures every engine at each load, in alternating order.
-Progress goes to stderr, and a Markdown table to stdout. The benchmark fails if a response or an effect in the databases
-is wrong. See docs/performance.md.
+The steps run in a second service, and then in the engine's own process. Each round measures every engine at each load,
+in alternating order. Progress goes to stderr, and two Markdown tables go to stdout. The benchmark fails if a response
+or an effect in a database is wrong. See docs/performance.md.
 """
 
 import argparse
@@ -17,15 +17,17 @@ from tempfile import TemporaryDirectory
 import uvloop
 
 from dockyard_cli import print_stderr
-from lab.benchmarks.peers.checkout_steps import FORMS
-from lab.benchmarks.peers.databases import create_databases, run_postgres
+from lab.benchmarks.peers.databases import run_postgres
 from lab.benchmarks.peers.engine_launcher import EngineLauncher
-from lab.benchmarks.peers.load_generator import LoadGenerator, RunningEngine
+from lab.benchmarks.peers.load_generator import RunningEngine, check_effects, measure
 from lab.benchmarks.peers.report import (
+    ACROSS_SERVICES,
     CLIENTS,
     DBOS,
-    DOCKYARD_NAMES,
+    DOCKYARD,
+    DOCKYARD_GROUPED,
     FASTAPI,
+    IN_ONE_PROCESS,
     NO_ENGINE,
     RESTATE,
     ResultsByEngine,
@@ -36,37 +38,57 @@ from lab.load.machine import describe_machine, format_machine
 from lab.load.sql_baseline import BaselineResult
 
 
-async def run_benchmark(rounds: int, seconds: float) -> ResultsByEngine:
-    """Start PostgreSQL, with fsync on, and the engines. Return the results of every round."""
+async def start_across_services(launcher: EngineLauncher) -> Mapping[str, RunningEngine]:
+    return {
+        DOCKYARD: await launcher.dockyard_across_services("dockyard"),
+        DOCKYARD_GROUPED: await launcher.dockyard_across_services("grouped", group_commit=True),
+        RESTATE: await launcher.restate("restate", across_services=True),
+        DBOS: await launcher.dbos("dbos", across_services=True),
+        NO_ENGINE: await launcher.no_engine("plain", across_services=True),
+    }
+
+
+async def start_in_one_process(launcher: EngineLauncher) -> Mapping[str, RunningEngine]:
+    return {
+        DOCKYARD: await launcher.dockyard_in_one_process("dockyard"),
+        RESTATE: await launcher.restate("restate", across_services=False),
+        DBOS: await launcher.dbos("dbos", across_services=False),
+        FASTAPI: await launcher.fastapi("fastapi"),
+        NO_ENGINE: await launcher.no_engine("plain", across_services=False),
+    }
+
+
+STARTERS = {ACROSS_SERVICES: start_across_services, IN_ONE_PROCESS: start_in_one_process}
+
+
+async def run_benchmark(form: str, rounds: int, seconds: float) -> ResultsByEngine:
+    """Start PostgreSQL, with fsync on, and the engines of one form. Return the results of every round."""
     with ExitStack() as stack:
-        print_stderr("starting PostgreSQL and the engines")
+        print_stderr(f"{form}: starting PostgreSQL and the engines")
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="dockyard-peers-")))
         admin_url, postgres_pid = stack.enter_context(run_postgres(directory))
-        urls = await create_databases(admin_url, (*FORMS, "dbos"))
-        load, launcher = LoadGenerator(urls, postgres_pid), EngineLauncher(stack, directory, urls)
-        engines = {
-            **{name: await launcher.dockyard(form) for form, name in DOCKYARD_NAMES.items()},
-            RESTATE: await launcher.restate(),
-            DBOS: await launcher.serve("dbos_checkout"),
-            FASTAPI: await launcher.fastapi(),
-            NO_ENGINE: await launcher.serve("no_engine"),
-        }
-        results = await run_rounds(load, engines, rounds, seconds)
-        print_stderr(f"all {await load.check_effects():,} sagas had the correct response and effects")
+        engines = await STARTERS[form](EngineLauncher(stack, directory, admin_url))
+
+        results = await run_rounds(engines, postgres_pid, rounds, seconds)
+
+        for name, engine in engines.items():
+            await check_effects(engine)
+            print_stderr(f"{name}: all {len(engine.finished):,} sagas had the correct response and effects")
     return results
 
 
 async def run_rounds(
-    load: LoadGenerator, engines: Mapping[str, RunningEngine], rounds: int, seconds: float
+    engines: Mapping[str, RunningEngine], postgres_pid: int, rounds: int, seconds: float
 ) -> ResultsByEngine:
     for name, engine in engines.items():
         print_stderr(f"warming up: {name}")
-        await load.measure(engine, max(CLIENTS), seconds)
+        await measure(engine, max(CLIENTS), seconds, postgres_pid)
+
     results = {name: {clients: list[BaselineResult]() for clients in CLIENTS} for name in engines}
     for number in range(1, rounds + 1):
         for clients in CLIENTS:
             for name in engines if number % 2 else reversed(list(engines)):
-                result = await load.measure(engines[name], clients, seconds)
+                result = await measure(engines[name], clients, seconds, postgres_pid)
                 results[name][clients].append(result)
                 print_stderr(f"[{number}/{rounds}] {name}, concurrency {clients}: {result.orders_per_s:.0f} sagas/s")
     return results
@@ -76,7 +98,7 @@ def main(arguments: Sequence[str]) -> None:
     parser = argparse.ArgumentParser(prog="python -m lab.benchmarks.peers", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="number of rounds (default: 3)")
     parser.add_argument("--seconds", type=float, default=4.0, help="duration of each measurement (default: 4)")
-    parser.add_argument("--json", action="store_true", help="print every measurement as JSON instead of the table")
+    parser.add_argument("--json", action="store_true", help="print every measurement as JSON instead of the tables")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="save a chart to this PNG file")
     options = parser.parse_args(arguments)
     if options.rounds < 1 or options.seconds <= 0:
@@ -84,11 +106,14 @@ def main(arguments: Sequence[str]) -> None:
     if options.plot and not options.plot.parent.is_dir():
         parser.error(f"--plot: the directory {options.plot.parent} does not exist")
 
-    results, machine = uvloop.run(run_benchmark(options.rounds, options.seconds)), describe_machine()
+    results = {form: uvloop.run(run_benchmark(form, options.rounds, options.seconds)) for form in STARTERS}
+    machine = describe_machine()
+
     if options.json:
         print(json.dumps({"seconds": options.seconds, "machine": machine, "results": results}, default=asdict))
     else:
-        print(format_table(results))
+        for form, results_by_engine in results.items():
+            print(f"{form}:\n\n{format_table(results_by_engine)}")
         print(f"Rounds: {options.rounds} of {options.seconds:g} s. Machine: {format_machine(machine)}.")
     if options.plot:
         save_chart(results, options.plot)

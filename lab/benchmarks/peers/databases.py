@@ -3,7 +3,7 @@
 import os
 import secrets
 import signal
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -14,12 +14,12 @@ from dockyard_cli.local.child_process import server_user
 from dockyard_cli.local.database_provisioning import DatabaseSpec, provision_databases
 from dockyard_cli.local.polling import last_error_line, wait_until
 from dockyard_cli.local.ports import free_port
-from lab.benchmarks.peers.checkout_steps import DDL_BY_DATABASE
+from lab.benchmarks.peers.checkout_steps import DDL
 from lab.database import open_connection
 
 PREFIX = "peers_"
 START_TIMEOUT_SECONDS = 60.0
-# Each engine has its own pool for each database.
+# Each engine has its own pools.
 SETTINGS = (("max_connections", "700"),)
 
 
@@ -42,11 +42,13 @@ def run_postgres(directory: Path) -> Iterator[tuple[str, int]]:
             server.send_signal(signal.SIGINT)
 
 
-async def create_databases(admin_url: str, engines: Iterable[str]) -> Mapping[str, str]:
-    """Create a database for each step and for the state of each of `engines`, and return their URLs by name."""
-    specs = [DatabaseSpec(name, PREFIX + name, secrets.token_hex()) for name in (*DDL_BY_DATABASE, *engines)]
-    urls = {name: found.service for name, found in (await provision_databases(admin_url, specs)).items()}
-    for name, ddl in DDL_BY_DATABASE.items():
-        async with open_connection(urls[name]) as connection:
-            await connection.execute(ddl)
-    return urls
+async def create_database(admin_url: str, name: str, *, has_step_tables: bool = False) -> str:
+    """Create a database for an engine's own state, or with the tables of the steps, and return its URL."""
+    spec = DatabaseSpec(name, PREFIX + name, secrets.token_hex())
+    urls = await provision_databases(admin_url, [spec])
+    url = urls[name].service
+
+    if has_step_tables:
+        async with open_connection(url) as connection:
+            await connection.execute(DDL)
+    return url

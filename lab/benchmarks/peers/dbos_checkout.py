@@ -1,13 +1,16 @@
 """The checkout as a DBOS workflow. DBOS deduplicates requests by the workflow id."""
 
+import os
+
 from dbos import DBOS, SetWorkflowID
 
-from lab.benchmarks.peers.checkout_steps import CheckoutSteps, asgi_app, checkout, database_urls
+from lab.benchmarks.peers.checkout_steps import ENGINE_DATABASE, asgi_app, checkout
+from lab.benchmarks.peers.steps_client import create_steps
 
-steps = CheckoutSteps()
+steps = create_steps()
 
 
-@DBOS.step()
+@DBOS.step(retries_allowed=True, max_attempts=10)
 async def run_step(step: str, number: int) -> bool:
     return await steps.run(step, number)
 
@@ -25,7 +28,7 @@ async def place(number: int) -> str:
 DBOS(
     config={
         "name": "orders",
-        "system_database_url": database_urls()["dbos"],
+        "system_database_url": os.environ[ENGINE_DATABASE],
         "log_level": "ERROR",
         "db_engine_kwargs": {"pool_pre_ping": False},
     }

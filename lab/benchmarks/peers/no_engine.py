@@ -1,8 +1,9 @@
 """The checkout's steps without an engine. This shows their own cost; a crash would leave orders unfinished."""
 
-from lab.benchmarks.peers.checkout_steps import CheckoutSteps, asgi_app, checkout
+from lab.benchmarks.peers.checkout_steps import asgi_app, checkout
+from lab.benchmarks.peers.steps_client import create_steps
 
-steps = CheckoutSteps()
+steps = create_steps()
 
 
 async def place(number: int) -> str:

@@ -1,18 +1,27 @@
-"""The benchmark's results as a Markdown table and as a chart."""
+"""The benchmark's results as Markdown tables and as a chart."""
 
 from collections.abc import Mapping, Sequence
 from itertools import product
 from pathlib import Path
 from statistics import median
 
-from lab.benchmarks.peers.checkout_steps import COMMAND, DIRECT
+from matplotlib.axes import Axes
+
 from lab.charts import BLUE, GREEN, ORANGE, SKY, create_figure, save_figure, set_categories
 from lab.load.sql_baseline import BaselineResult
 
 CLIENTS = (1, 16, 64)
-RESTATE, DBOS, FASTAPI, NO_ENGINE = "Restate", "DBOS", "FastAPI, no engine", "No engine"
-DOCKYARD_NAMES = {DIRECT: "Dockyard, direct start", COMMAND: "Dockyard, command start"}
-COLOURS = dict(zip((*DOCKYARD_NAMES.values(), RESTATE, DBOS), (BLUE, SKY, ORANGE, GREEN), strict=True))
+ACROSS_SERVICES = "Across services"
+IN_ONE_PROCESS = "In one process"
+
+DOCKYARD = "Dockyard"
+DOCKYARD_GROUPED = "Dockyard, group commit"
+RESTATE = "Restate"
+DBOS = "DBOS"
+FASTAPI = "FastAPI, no engine"
+NO_ENGINE = "No engine"
+
+COLOURS = {DOCKYARD: BLUE, DOCKYARD_GROUPED: SKY, RESTATE: ORANGE, DBOS: GREEN}
 BAR_WIDTH = 0.2
 
 # The result of each round, by engine and number of clients.
@@ -27,28 +36,41 @@ def format_table(results: ResultsByEngine) -> str:
     ]
     for name, loads in results.items():
         rows.append([name, *(_format_medians(loads[clients]) for clients in CLIENTS)])
-    for peer, own in product((RESTATE, DBOS), DOCKYARD_NAMES.values()):
+
+    own_names = [name for name in (DOCKYARD, DOCKYARD_GROUPED) if name in results]
+    for peer, own in product((RESTATE, DBOS), own_names):
         ratios = [_format_ratios(results[own][clients], results[peer][clients]) for clients in CLIENTS]
         rows.append([f"{own} / {peer} (range)", *ratios])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
-def save_chart(results: ResultsByEngine, path: Path) -> None:
-    """Save a bar chart of the engines' median throughput, with a dot for each round."""
-    figure = create_figure(7.5, 3.8)
-    axes = figure.subplots()
-    for index, (name, colour) in enumerate(COLOURS.items()):
-        positions = [load + (index - (len(COLOURS) - 1) / 2) * BAR_WIDTH for load in range(len(CLIENTS))]
+def save_chart(results_by_form: Mapping[str, ResultsByEngine], path: Path) -> None:
+    """Save a bar chart of the engines' median throughput in each form, with a dot for each round."""
+    figure = create_figure(11.0, 3.8)
+    panels = figure.subplots(1, len(results_by_form), sharey=True)
+    for axes, (form, results) in zip(panels, results_by_form.items(), strict=True):
+        _plot_throughput(axes, results)
+        axes.set_title(f"{form} (bars: median; dots: rounds)", fontsize=10)
+
+    panels[0].set_ylabel("sagas per second")
+    panels[0].legend(frameon=False, loc="upper left")
+    save_figure(figure, path)
+
+
+def _plot_throughput(axes: Axes, results: ResultsByEngine) -> None:
+    names = [name for name in COLOURS if name in results]
+    for index, name in enumerate(names):
+        offset = (index - (len(names) - 1) / 2) * BAR_WIDTH
+        positions = [load + offset for load in range(len(CLIENTS))]
         rates = [[result.orders_per_s for result in results[name][clients]] for clients in CLIENTS]
-        bars = axes.bar(positions, [median(rounds) for rounds in rates], BAR_WIDTH * 0.92, color=colour, label=name)
+
+        medians = [median(rounds) for rounds in rates]
+        bars = axes.bar(positions, medians, BAR_WIDTH * 0.92, color=COLOURS[name], label=name)
         axes.bar_label(bars, fmt="%.0f", fontsize=9)
         for position, rounds in zip(positions, rates, strict=True):
             axes.scatter([position + BAR_WIDTH * 0.38] * len(rounds), rounds, color="black", s=6, zorder=3)
+
     set_categories(axes, [_describe_load(clients) for clients in CLIENTS])
-    axes.set_title("The same four-step saga on each engine (bars: median; dots: rounds)", fontsize=10)
-    axes.set_ylabel("sagas per second")
-    axes.legend(frameon=False, loc="upper left")
-    save_figure(figure, path)
 
 
 def _describe_load(clients: int) -> str:

@@ -2,12 +2,14 @@
 
 import restate
 
-from lab.benchmarks.peers.checkout_steps import CheckoutSteps, checkout
+from lab.benchmarks.peers.checkout_steps import checkout
+from lab.benchmarks.peers.steps_client import create_steps
 
-steps = CheckoutSteps()
+steps = create_steps()
 orders = restate.Service("orders")
 
 
+# Restate retries a step that fails.
 @orders.handler()
 async def place(context: restate.Context, order: dict[str, int]) -> str:
     return await checkout(lambda step: context.run_typed(step, steps.run, step=step, number=order["number"]))
