@@ -1,4 +1,4 @@
-"""What the Dockyard services of the benchmark share: the actions, and the route that places an order."""
+"""The actions of the benchmark's Dockyard services, and the route that places an order."""
 
 from dataclasses import dataclass
 

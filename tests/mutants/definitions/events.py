@@ -57,4 +57,18 @@ MUTANTS = (
             "tests/integration/messaging/test_queue_lag.py::test_several_failing_keys_are_lag_until_any_replica_handles_an_event",
         ),
     ),
+    Mutant(
+        "an earlier step's late event replaces the wait for a later step",
+        "libs/dockyard/choreography/tracker.py",
+        "for later in steps[steps.index(step) :]",
+        "for later in [step]",
+        ("tests/integration/choreography/test_waits.py::test_a_flow_waits_for_its_latest_step",),
+    ),
+    Mutant(
+        "a new rebuild keeps the rows of an abandoned one",
+        "libs/dockyard/eventsourcing/rebuild.py",
+        'meant to repair.\n                await self._run_step(connection, "discard", attempt_id)',
+        "meant to repair.",
+        ("tests/integration/eventsourcing/test_rebuild.py::test_a_new_rebuild_keeps_no_rows_of_an_abandoned_one",),
+    ),
 )

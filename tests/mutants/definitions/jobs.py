@@ -76,4 +76,18 @@ MUTANTS = (
         "isinstance(outcome, RejectedError)",
         (f"{FLOW_TESTS}::test_a_refusal_in_on_success_aborts_the_flow",),
     ),
+    Mutant(
+        "the job queue's poll can cache a sequential scan",
+        "libs/dockyard/db/database.py",
+        '"enable_seqscan": "off"',
+        '"enable_seqscan": "on"',
+        ("tests/integration/test_query_plans.py::test_the_poll_of_an_idle_job_queue_scans_no_backlog",),
+    ),
+    Mutant(
+        "a handler's connection keeps the plans of empty tables",
+        "libs/dockyard/db/database.py",
+        '"plan_cache_mode": "force_custom_plan"',
+        '"plan_cache_mode": "auto"',
+        ("tests/integration/test_query_plans.py::test_a_deduction_scans_no_table",),
+    ),
 )

@@ -314,4 +314,11 @@ MUTANTS = (
             "tests/unit/resilience/test_admission_http.py::test_the_route_declares_the_priority_and_a_client_can_only_lower_it",
         ),
     ),
+    Mutant(
+        "a redirect ends the failures in a row",
+        "libs/dockyard/resilience/circuit_breaker.py",
+        "if self._unreported_success not in {None, key}:",
+        "if self._unreported_success is not None:",
+        (f"{BREAKER_TESTS}::test_rare_requests_count_with_the_outcome_of_their_redirect",),
+    ),
 )
