@@ -8,7 +8,7 @@ import asyncio
 import json
 import os
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -39,9 +39,10 @@ from tests.support.waiting import work_for
 DIRECTOR_PORT_ENV = "PLAIN_DIRECTOR_PORT"
 IS_DIRECTED = DIRECTOR_PORT_ENV in os.environ
 
+# Only for the behaviours that must reach these timeouts. See `choose_timeouts`.
 HANDLER_TIMEOUT_SECONDS = 2.0
-# Only for the behaviours that block the event loop. The others keep the default.
 IDLE_TIMEOUT_SECONDS = 0.8
+LONG_TIMEOUT_SECONDS = 30.0
 COMPUTING_SECONDS = 1.25 * IDLE_TIMEOUT_SECONDS
 # Of a job, and here also of a saga's step.
 MAX_ATTEMPTS = 5
@@ -258,3 +259,17 @@ DELAYS = {
 BLOCKING = _once_and_for_ever({"computes": _COMPUTING}, Expectation.SUCCEEDS)
 HEALTHY = "healthy"
 BEHAVIOURS = {**LOCKS, **DELAYS, **BLOCKING, **RACES, **ERRORS, **RARE_ERRORS, HEALTHY: Behaviour(partial(_take, 0))}
+
+
+def choose_timeouts(behaviours: Collection[str]) -> dict[str, float]:
+    """Return the settings of the timeouts for some behaviours.
+
+    A timeout is short only if one of the behaviours must reach it. On a busy machine a healthy handler reaches a short
+    timeout too, and that attempt rightly counts as a failure.
+    """
+    blocks = any(name in BLOCKING for name in behaviours)
+    waits = any(name in LOCKS or name in DELAYS for name in behaviours)
+    return {
+        "handler_timeout_seconds": HANDLER_TIMEOUT_SECONDS if blocks or waits else LONG_TIMEOUT_SECONDS,
+        "database_idle_transaction_timeout_seconds": IDLE_TIMEOUT_SECONDS if blocks else LONG_TIMEOUT_SECONDS,
+    }

@@ -140,7 +140,7 @@ class Case:
         subject: The id of the work, and of its rows.
         reason: What an operator or the client is told about the failure.
         dead_letter_reason: What an operator was told before the deadline aborted the flow.
-        has_used_attempts: Its job has counted several failures. A slow machine could explain one.
+        counted_error: The error of its job, if that has counted several failures. A slow machine could explain one.
         quick_writes: How often another transaction has increased one of its rows.
     """
 
@@ -149,7 +149,7 @@ class Case:
     subject: str = ""
     runs: int = 0
     has_seen_a_change: bool = False
-    has_used_attempts: bool = False
+    counted_error: str = ""
     quick_writes: int = 0
     end: End | None = None
     reason: str = ""
@@ -192,8 +192,8 @@ def check_case(case: Case) -> Iterator[str]:
     """Yield a message for each broken rule on input, progress and cause. `checker` has the rules on effects."""
     if case.has_seen_a_change:
         yield "changed input: a run got the arguments that an earlier run had changed"
-    if case.behaviour.rows and case.has_used_attempts:
-        yield "wrong cause: attempts that another transaction has held up were counted"
+    if case.behaviour.rows and case.counted_error:
+        yield f"wrong cause: attempts that another transaction has held up were counted ({case.counted_error})"
 
     if case.end is None:
         yield f"no progress: the work has not ended after {case.runs} runs ({case.reason})"

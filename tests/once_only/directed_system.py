@@ -14,7 +14,7 @@ from dockyard.audit import audit
 from dockyard.testing.running_system import TEST_SETTINGS
 from dockyard_cli.system import HOST
 from tests.conftest import PlatformFactory
-from tests.once_only.behaviours import DIRECTOR_PORT_ENV, HANDLER_TIMEOUT_SECONDS, HEALTHY, SCHEMA, Expectation
+from tests.once_only.behaviours import DIRECTOR_PORT_ENV, HEALTHY, SCHEMA, Expectation
 from tests.once_only.cases import COMPARED_SITES, SITES, Case, End, check_case
 from tests.once_only.checker import Receipt
 from tests.once_only.contracts import CLOSED
@@ -24,7 +24,6 @@ from tests.support.temp_databases import change_schema
 from tests.support.waiting import until
 
 SETTINGS = TEST_SETTINGS | {
-    "handler_timeout_seconds": HANDLER_TIMEOUT_SECONDS,
     "recovery_interval_seconds": 0.2,
     "call_park_after_seconds": 0,
     # Dozens of handlers hang or wait at once.
@@ -238,7 +237,8 @@ class DirectedSystem(PlainSystem):
             for case in cases:
                 found = {state for state, _ in states[case.subject]}
                 case.reason = "; ".join(reason for _, reason in states[case.subject] if reason)
-                case.has_used_attempts |= "failing" in found
+                if "failing" in found:
+                    case.counted_error = case.counted_error or case.reason
                 if case.needs_deadline and "dead letter" in found:
                     case.dead_letter_reason = case.dead_letter_reason or case.reason
                 else:

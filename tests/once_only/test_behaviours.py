@@ -9,7 +9,7 @@ import re
 import pytest
 
 from tests.conftest import PlatformFactory
-from tests.once_only.behaviours import BLOCKING, DELAYS, ERRORS, IDLE_TIMEOUT_SECONDS, LOCKS, RACES
+from tests.once_only.behaviours import BLOCKING, DELAYS, ERRORS, LOCKS, RACES, choose_timeouts
 from tests.once_only.cases import list_cases
 from tests.once_only.directed_system import run_directed_system
 
@@ -18,7 +18,8 @@ SAMPLE = ["slow-beside-quick", "loses-once", "bug-for-ever", "rejected-once", "u
 SELECTIONS = {
     "sample": SAMPLE,
     "errors": [*ERRORS],
-    "contention": [*LOCKS, *RACES],
+    "locks": [*LOCKS],
+    "races": [*RACES],
     "delays": [*DELAYS],
     "blocking": [*BLOCKING],
     "grouped": [*SAMPLE, "bug-once", "late-constraint-for-ever"],
@@ -32,7 +33,7 @@ async def test_healthy_work_succeeds_and_broken_work_ends_with_its_cause(
 ) -> None:
     cases = list_cases(SELECTIONS[selection])
     selected = [case for case in cases if re.search(ONLY, case.name)]
-    settings = {"database_idle_transaction_timeout_seconds": IDLE_TIMEOUT_SECONDS} if selection == "blocking" else {}
+    settings = choose_timeouts(SELECTIONS[selection])
 
     async with run_directed_system(start_platform, settings, group_commit=selection == "grouped") as system:
         violations = await system.run(selected)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.conftest import PlatformFactory
-from tests.once_only.behaviours import BLOCKING, DELAYS, ERRORS, IDLE_TIMEOUT_SECONDS, LOCKS, RACES, RARE_ERRORS
+from tests.once_only.behaviours import BLOCKING, DELAYS, ERRORS, LOCKS, RACES, RARE_ERRORS, choose_timeouts
 from tests.once_only.comparison import check_pair, list_pairs
 from tests.once_only.contracts import PACKING_SECONDS
 from tests.once_only.directed_system import DirectedSystem, run_directed_system
@@ -24,7 +24,8 @@ SELECTIONS = {
     "single-errors": [name for name, behaviour in ERRORS.items() if behaviour.runs == 1],
     "lasting-errors": [name for name, behaviour in ERRORS.items() if behaviour.runs != 1],
     "rare-errors": [*RARE_ERRORS],
-    "waits": [*LOCKS, *RACES, *DELAYS],
+    "waits": [*LOCKS, *DELAYS],
+    "races": [*RACES],
     "blocking": [*BLOCKING],
     "grouped": [*SAMPLE, "bug-once", "late-constraint-for-ever"],
 }
@@ -41,7 +42,7 @@ MAX_REFUNDS = 4
 @pytest.mark.parametrize("selection", SELECTIONS)
 async def test_a_choreography_ends_as_a_saga_would(start_platform: PlatformFactory, selection: str) -> None:
     pairs = [pair for pair in list_pairs(SELECTIONS[selection]) if re.search(ONLY, pair.name)]
-    settings = {"database_idle_transaction_timeout_seconds": IDLE_TIMEOUT_SECONDS} if selection == "blocking" else {}
+    settings = choose_timeouts(SELECTIONS[selection])
 
     async with run_directed_system(start_platform, settings, group_commit=selection == "grouped") as system:
         violations = await system.run([case for pair in pairs for case in pair], LOAD_SITES)
@@ -66,7 +67,7 @@ async def load_until(system: DirectedSystem, is_enough: Callable[[list[str]], bo
 
 @pytest.mark.sweep
 async def test_flows_complete_again_after_a_pause_under_load(start_platform: PlatformFactory) -> None:
-    async with run_directed_system(start_platform, {}, group_commit=False) as system:
+    async with run_directed_system(start_platform, choose_timeouts([]), group_commit=False) as system:
         async with system.working():
             await load_until(system, lambda states: "completed" in states)
             with system.paused("depot"), system.paused("depot-2"):
