@@ -52,7 +52,7 @@ constrain_fields(
     **ADDRESS_FIELDS,
     **dict.fromkeys(("customer_id", "account_id"), CUSTOMER_ID),
     **dict.fromkeys(("carrier_id", "cart_id", "erasure_id", "order_id", "payment_id", "shipment_id"), ID),
-    **dict.fromkeys(("sku", "skus", "card_token", "device"), ID),
+    **dict.fromkeys(("sku", "skus", "after_sku", "card_token", "device"), ID),
     **dict.fromkeys(("coordination", "state", "step"), KEYWORD),
     card=CARD,
     currency=CURRENCY,

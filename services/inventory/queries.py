@@ -34,9 +34,9 @@ async def get_products(skus: Sequence[str]) -> list[Product]:
     return [products[sku] for sku in skus if sku in products]
 
 
-async def list_products(page_token: str, page_size: int) -> tuple[list[Product], str]:
-    """Return one page of products in SKU order, and the token of the next page."""
-    after = decode_page_token(page_token, "products", is_key=ID.is_valid)
+async def list_products(page_token: str, page_size: int, after_sku: str = "") -> tuple[list[Product], str]:
+    """Return one page of the products that sort after `after_sku`, in SKU order, and the token of the next page."""
+    after = max(after_sku, decode_page_token(page_token, "products", is_key=ID.is_valid))
     query = select(Product).where(Product.sku > after).order_by(Product.sku).limit(page_size + 1)
     async with service.session() as session:
         products = list(await session.scalars(query))

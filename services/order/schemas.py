@@ -180,6 +180,11 @@ class ProductAvailabilityOut(ResponseBody):
     available: int | None = Field(description="The number of units that can be ordered, or null if unknown.")
 
 
+class ProductPageOut(ResponseBody):
+    products: list[ProductAvailabilityOut]
+    next_page_token: str
+
+
 def parse_position(value: str) -> int:
     """Return the event position that a client has sent, or 0 for an empty string. Raises `InvalidRequestError`."""
     if value and not (value.isascii() and value.isdecimal() and len(value) <= POSITION_DIGITS_MAX):

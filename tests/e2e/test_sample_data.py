@@ -56,6 +56,16 @@ def place_as_text(platform: LocalPlatform, arguments: str) -> str:
     return " ".join(output.split())
 
 
+def test_anyone_can_list_the_sample_products(seeded: LocalPlatform) -> None:
+    with httpx.Client(base_url=seeded.urls["order"], timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
+        first = client.get("/v1/products", params={"page_size": 2}).raise_for_status().json()
+        second = client.get("/v1/products", params={"page_token": first["next_page_token"]}).json()
+
+    assert [product["sku"] for product in first["products"]] == ["bulb", "desk"]
+    assert [product["sku"] for product in second["products"]] == ["lamp", "lantern", "shade"]
+    assert second["next_page_token"] == ""
+
+
 def test_order_place_prints_the_steps_that_tell_a_saga_from_tcc(seeded: LocalPlatform) -> None:
     saga, tcc = place_as_text(seeded, "--zone AQ"), place_as_text(seeded, "--zone AQ --coordination tcc")
     assert re.search("Orchestrated saga.* ms payment card charged.* ms payment charge refunded.* is rejected", saga)

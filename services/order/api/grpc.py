@@ -128,6 +128,16 @@ class ProductServicer(products_pb2_grpc.ProductServiceServicer):
             response.age.FromTimedelta(timedelta(seconds=product.age_seconds))
         return response
 
+    @allow_anyone
+    async def ListProducts(
+        self, request: products_pb2.ListProductsRequest, context: Any
+    ) -> products_pb2.ListProductsResponse:
+        page = await availability().list_page(request.page_token, resolve_page_size(request.page_size))
+        response = to_message(products_pb2.ListProductsResponse, page, stale=page.is_stale, age=None)
+        if page.age_seconds is not None:
+            response.age.FromTimedelta(timedelta(seconds=page.age_seconds))
+        return response
+
 
 def _write_options(request: order_pb2.PlaceOrderRequest | order_pb2.CancelOrderRequest) -> tuple[str, float]:
     """Return a write request's idempotency key, and the seconds to wait for its outcome."""

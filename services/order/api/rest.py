@@ -20,7 +20,7 @@ from dockyard.resilience import priority
 from order.api import erasure, ordering
 from order.api.watching import follow_order, stream_slot
 from order.domain import Order, OrderRequest, OrderStatus
-from order.products.availability import availability
+from order.products.availability import ProductAvailability, ProductPage, availability
 from order.read import queries
 from order.read.ownership import get_accessible_order
 from order.schemas import (
@@ -35,6 +35,7 @@ from order.schemas import (
     OrderPageOut,
     OrderTimelineOut,
     ProductAvailabilityOut,
+    ProductPageOut,
     parse_position,
     validate_timestamp,
     validate_version,
@@ -284,6 +285,20 @@ async def get_erasure(erasure_id: ErasureId, prefer: PreferHeader = "") -> Erasu
     return await erasure.get_erasure(erasure_id, parse_prefer_wait(prefer))
 
 
+@product_router.get("/products", dependencies=[SHEDDABLE])
+async def list_products(
+    response: Response, page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
+) -> ProductPageOut:
+    """List the products and their available stock, in SKU order.
+
+    While the inventory service is unavailable, the response comes from a cache and has `Dockyard-Stale: true`. `Age`
+    then gives the age in seconds of the oldest stock level on the page.
+    """
+    page = await availability().list_page(page_token, page_size)
+    _mark_stale(response, page)
+    return ProductPageOut.model_validate(page)
+
+
 @product_router.get("/products/{sku}")
 async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
     """Return a product and its available stock.
@@ -292,11 +307,15 @@ async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
     the stock level is cached, `Age` gives its age in seconds (RFC 9111 §5.1).
     """
     product = await availability().get(sku)
-    if product.is_stale:
-        response.headers["Dockyard-Stale"] = "true"
-    if product.age_seconds is not None:
-        response.headers["Age"] = str(int(product.age_seconds))
+    _mark_stale(response, product)
     return ProductAvailabilityOut.model_validate(product)
+
+
+def _mark_stale(response: Response, result: ProductAvailability | ProductPage) -> None:
+    if result.is_stale:
+        response.headers["Dockyard-Stale"] = "true"
+    if result.age_seconds is not None:
+        response.headers["Age"] = str(int(result.age_seconds))
 
 
 async def _get_as_of(order_id: str, as_of: str) -> Order:

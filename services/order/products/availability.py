@@ -4,22 +4,28 @@ This is graceful degradation: for displaying a product, stale data is better tha
 the cache. See docs/patterns.md.
 """
 
+import asyncio
 import math
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 
 from sqlalchemy import func, select, text
 
 from dockyard import InDoubtError, NotFoundError, ServiceContext, UnavailableError
+from dockyard.http import decode_page_token, encode_page_token
 from dockyard.telemetry import unsampled_trace
 from order.models import Product
 from order.service import service
+from shop.fields import ID
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.money import Money
 
 # Timeout of a call to inventory. The circuit breaker does not count much shorter timeouts as failures.
 INVENTORY_TIMEOUT_SECONDS = 1.1
+# How long a request for a page waits for inventory, including the calls before its own. It then reads the cache.
+PAGE_WAIT_SECONDS = 2.5
 REFRESH_INTERVAL_SECONDS = 10.0
 # A larger catalogue is refreshed over several rounds, stalest products first.
 PRODUCTS_PER_REFRESH_MAX = 1000
@@ -63,6 +69,33 @@ class ProductAvailability:
     age_seconds: float | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class ProductPage:
+    """One page of the products, in SKU order.
+
+    Attributes:
+        is_stale: True if the page comes from the cache because inventory is unavailable.
+    """
+
+    products: Sequence[ProductAvailability]
+    next_page_token: str
+    is_stale: bool
+
+    @property
+    def age_seconds(self) -> float | None:
+        """The age of the oldest cached stock level. None if the page is fresh or no stock level is cached."""
+        ages = [product.age_seconds for product in self.products if product.age_seconds is not None]
+        return max(ages, default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class PageQuery:
+    """A request for the first `size` products whose SKU sorts after `after_sku`."""
+
+    after_sku: str
+    size: int
+
+
 class FallbackAvailabilityReader:
     """Product lookup that calls inventory and falls back to a cache table while inventory is unavailable.
 
@@ -76,6 +109,7 @@ class FallbackAvailabilityReader:
         self._clock = context.clock
         self._fully_refreshed_at = -math.inf
         self._fetch = context.batched("fetch availability", self._fetch_batch)
+        self._fetch_page = context.batched("fetch product pages", self._fetch_pages)
         context.add_task(self.run)
 
     async def get(self, sku: str) -> ProductAvailability:
@@ -92,9 +126,25 @@ class FallbackAvailabilityReader:
             return await self._load_cached(sku)
         if product is None:
             raise NotFoundError(f"product {sku} not found")
-        return ProductAvailability(
-            sku, product.name, Money(product.price.minor_units, product.price.currency), product.on_hand
-        )
+        return _from_inventory(product)
+
+    async def list_page(self, page_token: str, page_size: int) -> ProductPage:
+        """Return a page of products with their available stock, from the cache if inventory is unavailable.
+
+        A page token holds the last SKU of the previous page, so it is valid for both sources.
+        """
+        after_sku = decode_page_token(page_token, "products", is_key=ID.is_valid)
+        query = PageQuery(after_sku, page_size)
+
+        try:
+            self._inventory.policy.check_breaker()
+            async with asyncio.timeout(PAGE_WAIT_SECONDS):
+                response = await self._fetch_page(query)
+        except (TimeoutError, UnavailableError, InDoubtError):
+            return await self._load_cached_page(query)
+
+        products = [_from_inventory(product) for product in response.products]
+        return _to_page(products, has_more=bool(response.next_page_token), is_stale=False)
 
     async def run(self) -> None:
         while True:
@@ -131,12 +181,23 @@ class FallbackAvailabilityReader:
         by_sku = {product.sku: product for product in await self._fetch_products(sorted(set(skus)))}
         return [by_sku.get(sku) for sku in skus]
 
+    async def _fetch_pages(self, queries: Sequence[PageQuery]) -> Sequence[inventory_pb2.ListProductsResponse]:
+        """Fetch each distinct page once, one call at a time. This bounds the load that anonymous clients can cause."""
+        responses = {}
+        for query in dict.fromkeys(queries):
+            request = inventory_pb2.ListProductsRequest(after_sku=query.after_sku, page_size=query.size)
+            responses[query] = await self._call_inventory(request)
+        return [responses[query] for query in queries]
+
     async def _fetch_products(self, skus: Sequence[str]) -> Sequence[inventory_pb2.Product]:
-        request = inventory_pb2.ListProductsRequest(skus=skus)
+        response = await self._call_inventory(inventory_pb2.ListProductsRequest(skus=skus))
+        return response.products
+
+    async def _call_inventory(self, request: inventory_pb2.ListProductsRequest) -> inventory_pb2.ListProductsResponse:
         response: inventory_pb2.ListProductsResponse = await self._inventory.policy.attempt(
             lambda: self._inventory.send(self._stub.ListProducts, request, INVENTORY_TIMEOUT_SECONDS)
         )
-        return response.products
+        return response
 
     async def _load_cached(self, sku: str) -> ProductAvailability:
         async with service.session() as session:
@@ -146,12 +207,33 @@ class FallbackAvailabilityReader:
                 f"inventory is unavailable and product {sku} is not cached; retry later", code="peer-unreachable"
             )
         product, now = row
+        return self._from_cache(product, now)
+
+    async def _load_cached_page(self, query: PageQuery) -> ProductPage:
+        following = select(Product, func.now()).where(Product.sku > query.after_sku).order_by(Product.sku)
+        async with service.session() as session:
+            rows = (await session.execute(following.limit(query.size + 1))).all()
+
+        products = [self._from_cache(product, now) for product, now in rows[: query.size]]
+        return _to_page(products, has_more=len(rows) > query.size, is_stale=True)
+
+    def _from_cache(self, product: Product, now: datetime) -> ProductAvailability:
         age_seconds = None
         if product.available_at is not None:
             since_full_refresh = self._clock.monotonic() - self._fully_refreshed_at
             age_seconds = min((now - product.available_at).total_seconds(), since_full_refresh)
         price = Money(product.price_minor, product.currency)
-        return ProductAvailability(sku, product.name, price, product.available, True, age_seconds)
+        return ProductAvailability(product.sku, product.name, price, product.available, True, age_seconds)
+
+
+def _from_inventory(product: inventory_pb2.Product) -> ProductAvailability:
+    price = Money(product.price.minor_units, product.price.currency)
+    return ProductAvailability(product.sku, product.name, price, product.on_hand)
+
+
+def _to_page(products: Sequence[ProductAvailability], *, has_more: bool, is_stale: bool) -> ProductPage:
+    last_sku = products[-1].sku if has_more else ""
+    return ProductPage(products, encode_page_token(last_sku, "products"), is_stale)
 
 
 availability = service.resource(FallbackAvailabilityReader)

@@ -74,7 +74,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
     **{(name, "internal gRPC"): _PARTICIPANT_INTERNAL for name in PARTICIPANTS},
     ("order", "HTTP"): {
         **_PARTICIPANT,
-        "GET /v1/products/{sku}": ANYONE,
+        **_allow(ANYONE, "GET /v1/products", "GET /v1/products/{sku}"),
         **_allow(Rule("user"), "POST /v1/orders", "GET /v1/orders"),
         **_allow(_OWN_ORDER, *(f"GET /v1/orders/{{order_id}}{part}" for part in ("", "/history", "/timeline"))),
         "GET /v1/orders/{order_id}/events": _OWN_ORDER,
@@ -85,7 +85,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
     },
     ("order", "gRPC"): {
         **_GRPC_TOOLS,
-        "shop.order.v1.ProductService/GetProduct": ANYONE,
+        **_allow(ANYONE, *_methods("shop.order.v1.ProductService", "GetProduct ListProducts")),
         **_allow(Rule("user"), *_methods(_ORDERS, "PlaceOrder ListOrders")),
         **_allow(_OWN_ORDER, *_methods(_ORDERS, "GetOrder GetOrderHistory GetOrderTimeline WatchOrder CancelOrder")),
         "shop.order.v1.ErasureService/EraseMe": Rule("user"),

@@ -1,4 +1,4 @@
-"""Tests that the order service's product catalogue fetches locally missing products from the inventory service."""
+"""Tests of how the order service gets products from the inventory service, and lists them with and without it."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -10,12 +10,15 @@ import pytest_asyncio
 
 from dockyard.errors import UnavailableError
 from order.domain import ORCHESTRATED
+from order.products.availability import availability
 from order.products.catalogue import catalogue
 from shop.events.v1.events_pb2 import ProductListed
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
+from shop.order.v1 import products_pb2, products_pb2_grpc
 from shop.topics import CATALOGUE
 from tests.conftest import DatabaseFactory
+from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.support.event_delivery import deliver
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
@@ -30,6 +33,8 @@ class GatedInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
 
     def __init__(self) -> None:
         self.prices = {"lamp": 100, "rope": 100}
+        self.on_hand = 7
+        self.is_down = False
         self.calls = 0
         self.called = asyncio.Event()
         self.gate = asyncio.Event()
@@ -39,12 +44,19 @@ class GatedInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
         self.calls += 1
         self.called.set()
         await self.gate.wait()
-        products = [
-            inventory_pb2.Product(sku=sku, price=kernel_pb2.Money(minor_units=price, currency="EUR"), revision=1)
-            for sku, price in self.prices.items()
-            if sku in request.skus
-        ]
-        return inventory_pb2.ListProductsResponse(products=products)
+        if self.is_down:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "inventory is down")
+        if request.skus:
+            products = [self._to_product(sku) for sku in self.prices if sku in request.skus]
+            return inventory_pb2.ListProductsResponse(products=products)
+
+        following = [self._to_product(sku) for sku in sorted(self.prices) if sku > request.after_sku]
+        token = "more" if len(following) > request.page_size else ""
+        return inventory_pb2.ListProductsResponse(products=following[: request.page_size], next_page_token=token)
+
+    def _to_product(self, sku: str) -> inventory_pb2.Product:
+        price = kernel_pb2.Money(minor_units=self.prices[sku], currency="EUR")
+        return inventory_pb2.Product(sku=sku, price=price, on_hand=self.on_hand, revision=1)
 
 
 @pytest_asyncio.fixture
@@ -57,6 +69,8 @@ async def orders(
     make_database: DatabaseFactory, inventory: GatedInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[OrderHarness]:
     monkeypatch.setattr("order.products.catalogue.INVENTORY_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
+    monkeypatch.setattr("order.products.availability.INVENTORY_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
+    monkeypatch.setattr("order.products.availability.PAGE_WAIT_SECONDS", WAIT_TIMEOUT_SECONDS)
     server = grpc.aio.server()
     inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
     peers = {"inventory": f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"}
@@ -121,3 +135,48 @@ async def test_an_order_pays_the_price_of_the_newest_revision(orders: OrderHarne
         await deliver(orders.service, CATALOGUE, ("lamp", listed))
         totals.append(await total_of_new_order(orders, "lamp"))
     assert totals == [9800, 10_000, 10_000]
+
+
+async def test_a_list_has_new_products_and_the_current_stock(
+    orders: OrderHarness, inventory: GatedInventoryServicer
+) -> None:
+    await availability().refresh()
+    inventory.prices["kite"] = 700  # Its event has not arrived.
+    inventory.on_hand = 3
+
+    async with open_api(orders) as api:
+        first = await api.rest.client.get("/v1/products", params={"page_size": 2})
+        request = products_pb2.ListProductsRequest(page_token=first.raise_for_status().json()["next_page_token"])
+        second = await products_pb2_grpc.ProductServiceStub(api.channel).ListProducts(request)
+
+    assert [(item["sku"], item["available"]) for item in first.json()["products"]] == [("kite", 3), ("lamp", 3)]
+    assert "Dockyard-Stale" not in first.headers and "Age" not in first.headers
+    assert [(item.sku, item.available) for item in second.products] == [("rope", 3)]
+    assert (second.next_page_token, second.stale, second.HasField("age")) == ("", False, False)
+
+
+async def test_a_list_continues_from_the_cache_while_inventory_is_down(
+    orders: OrderHarness, inventory: GatedInventoryServicer
+) -> None:
+    await catalogue().ensure_loaded(["rope"])
+    await availability().refresh()
+
+    async with open_api(orders) as api:
+        first = await api.rest.client.get("/v1/products", params={"page_size": 1})
+        token = first.raise_for_status().json()["next_page_token"]
+        inventory.is_down = True
+        second = await api.rest.client.get("/v1/products", params={"page_size": 1, "page_token": token})
+        request = products_pb2.ListProductsRequest(page_token=token)
+        rest = await products_pb2_grpc.ProductServiceStub(api.channel).ListProducts(request)
+
+    assert [(item["sku"], item["available"]) for item in second.json()["products"]] == [("rope", 7)]
+    assert second.json()["next_page_token"]
+    assert second.headers["Dockyard-Stale"] == "true" and int(second.headers["Age"]) >= 0
+    assert [(item.sku, item.HasField("available")) for item in rest.products] == [("rope", True), ("rum", False)]
+    assert (rest.next_page_token, rest.stale, rest.HasField("age")) == ("", True, True)
+
+
+@pytest.mark.usefixtures("orders")
+async def test_concurrent_requests_for_a_page_share_calls(inventory: GatedInventoryServicer) -> None:
+    await asyncio.gather(*(availability().list_page("", 50) for _ in range(CONCURRENT_ORDERS)))
+    assert inventory.calls <= CALLS_MAX

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!shop/inventory/v1/inventory.proto\x12\x11shop.inventory.v1\x1a\x1bshop/kernel/v1/kernel.proto\"\x9f\x01\n\x07Product\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\x12\x10\n\x08reserved\x18\x05 \x01(\x03\x12\x0c\n\x04sold\x18\x06 \x01(\x03\x12\x10\n\x08received\x18\x07 \x01(\x03\x12\x10\n\x08revision\x18\x08 \x01(\x03\"^\n\nNewProduct\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\"a\n\x15\x43reateProductsRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12/\n\x08products\x18\x02 \x03(\x0b\x32\x1d.shop.inventory.v1.NewProduct\"F\n\x16\x43reateProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\" \n\x11GetProductRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\"A\n\x12GetProductResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"J\n\x13ListProductsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\x12\x0c\n\x04skus\x18\x03 \x03(\t\"]\n\x14ListProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"M\n\x13ReceiveStockRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x0b\n\x03sku\x18\x02 \x01(\t\x12\x10\n\x08quantity\x18\x03 \x01(\x03\"C\n\x14ReceiveStockResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"Q\n\x12\x44\x65\x64uctStockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12#\n\x05lines\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"I\n\x13\x44\x65\x64uctStockResponse\x12\x32\n\x08\x64\x65\x64ucted\x18\x01 \x01(\x0b\x32 .shop.inventory.v1.StockDeducted\"(\n\x0eRestockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"B\n\x0fRestockResponse\x12/\n\trestocked\x18\x01 \x01(\x0b\x32\x1c.shop.inventory.v1.Restocked\"2\n\x0b\x44\x65\x64uctStock\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"4\n\rStockDeducted\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"0\n\tRestocked\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line2\xc6\x04\n\x10InventoryService\x12\x65\n\x0e\x43reateProducts\x12(.shop.inventory.v1.CreateProductsRequest\x1a).shop.inventory.v1.CreateProductsResponse\x12Y\n\nGetProduct\x12$.shop.inventory.v1.GetProductRequest\x1a%.shop.inventory.v1.GetProductResponse\x12_\n\x0cListProducts\x12&.shop.inventory.v1.ListProductsRequest\x1a\'.shop.inventory.v1.ListProductsResponse\x12_\n\x0cReceiveStock\x12&.shop.inventory.v1.ReceiveStockRequest\x1a\'.shop.inventory.v1.ReceiveStockResponse\x12\\\n\x0b\x44\x65\x64uctStock\x12%.shop.inventory.v1.DeductStockRequest\x1a&.shop.inventory.v1.DeductStockResponse\x12P\n\x07Restock\x12!.shop.inventory.v1.RestockRequest\x1a\".shop.inventory.v1.RestockResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!shop/inventory/v1/inventory.proto\x12\x11shop.inventory.v1\x1a\x1bshop/kernel/v1/kernel.proto\"\x9f\x01\n\x07Product\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\x12\x10\n\x08reserved\x18\x05 \x01(\x03\x12\x0c\n\x04sold\x18\x06 \x01(\x03\x12\x10\n\x08received\x18\x07 \x01(\x03\x12\x10\n\x08revision\x18\x08 \x01(\x03\"^\n\nNewProduct\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x0f\n\x07on_hand\x18\x04 \x01(\x03\"a\n\x15\x43reateProductsRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12/\n\x08products\x18\x02 \x03(\x0b\x32\x1d.shop.inventory.v1.NewProduct\"F\n\x16\x43reateProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\" \n\x11GetProductRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\"A\n\x12GetProductResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"]\n\x13ListProductsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\x12\x0c\n\x04skus\x18\x03 \x03(\t\x12\x11\n\tafter_sku\x18\x04 \x01(\t\"]\n\x14ListProductsResponse\x12,\n\x08products\x18\x01 \x03(\x0b\x32\x1a.shop.inventory.v1.Product\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"M\n\x13ReceiveStockRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x0b\n\x03sku\x18\x02 \x01(\t\x12\x10\n\x08quantity\x18\x03 \x01(\x03\"C\n\x14ReceiveStockResponse\x12+\n\x07product\x18\x01 \x01(\x0b\x32\x1a.shop.inventory.v1.Product\"Q\n\x12\x44\x65\x64uctStockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12#\n\x05lines\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"I\n\x13\x44\x65\x64uctStockResponse\x12\x32\n\x08\x64\x65\x64ucted\x18\x01 \x01(\x0b\x32 .shop.inventory.v1.StockDeducted\"(\n\x0eRestockRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"B\n\x0fRestockResponse\x12/\n\trestocked\x18\x01 \x01(\x0b\x32\x1c.shop.inventory.v1.Restocked\"2\n\x0b\x44\x65\x64uctStock\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"4\n\rStockDeducted\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line\"0\n\tRestocked\x12#\n\x05lines\x18\x01 \x03(\x0b\x32\x14.shop.kernel.v1.Line2\xc6\x04\n\x10InventoryService\x12\x65\n\x0e\x43reateProducts\x12(.shop.inventory.v1.CreateProductsRequest\x1a).shop.inventory.v1.CreateProductsResponse\x12Y\n\nGetProduct\x12$.shop.inventory.v1.GetProductRequest\x1a%.shop.inventory.v1.GetProductResponse\x12_\n\x0cListProducts\x12&.shop.inventory.v1.ListProductsRequest\x1a\'.shop.inventory.v1.ListProductsResponse\x12_\n\x0cReceiveStock\x12&.shop.inventory.v1.ReceiveStockRequest\x1a\'.shop.inventory.v1.ReceiveStockResponse\x12\\\n\x0b\x44\x65\x64uctStock\x12%.shop.inventory.v1.DeductStockRequest\x1a&.shop.inventory.v1.DeductStockResponse\x12P\n\x07Restock\x12!.shop.inventory.v1.RestockRequest\x1a\".shop.inventory.v1.RestockResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -45,27 +45,27 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETPRODUCTRESPONSE']._serialized_start=548
   _globals['_GETPRODUCTRESPONSE']._serialized_end=613
   _globals['_LISTPRODUCTSREQUEST']._serialized_start=615
-  _globals['_LISTPRODUCTSREQUEST']._serialized_end=689
-  _globals['_LISTPRODUCTSRESPONSE']._serialized_start=691
-  _globals['_LISTPRODUCTSRESPONSE']._serialized_end=784
-  _globals['_RECEIVESTOCKREQUEST']._serialized_start=786
-  _globals['_RECEIVESTOCKREQUEST']._serialized_end=863
-  _globals['_RECEIVESTOCKRESPONSE']._serialized_start=865
-  _globals['_RECEIVESTOCKRESPONSE']._serialized_end=932
-  _globals['_DEDUCTSTOCKREQUEST']._serialized_start=934
-  _globals['_DEDUCTSTOCKREQUEST']._serialized_end=1015
-  _globals['_DEDUCTSTOCKRESPONSE']._serialized_start=1017
-  _globals['_DEDUCTSTOCKRESPONSE']._serialized_end=1090
-  _globals['_RESTOCKREQUEST']._serialized_start=1092
-  _globals['_RESTOCKREQUEST']._serialized_end=1132
-  _globals['_RESTOCKRESPONSE']._serialized_start=1134
-  _globals['_RESTOCKRESPONSE']._serialized_end=1200
-  _globals['_DEDUCTSTOCK']._serialized_start=1202
-  _globals['_DEDUCTSTOCK']._serialized_end=1252
-  _globals['_STOCKDEDUCTED']._serialized_start=1254
-  _globals['_STOCKDEDUCTED']._serialized_end=1306
-  _globals['_RESTOCKED']._serialized_start=1308
-  _globals['_RESTOCKED']._serialized_end=1356
-  _globals['_INVENTORYSERVICE']._serialized_start=1359
-  _globals['_INVENTORYSERVICE']._serialized_end=1941
+  _globals['_LISTPRODUCTSREQUEST']._serialized_end=708
+  _globals['_LISTPRODUCTSRESPONSE']._serialized_start=710
+  _globals['_LISTPRODUCTSRESPONSE']._serialized_end=803
+  _globals['_RECEIVESTOCKREQUEST']._serialized_start=805
+  _globals['_RECEIVESTOCKREQUEST']._serialized_end=882
+  _globals['_RECEIVESTOCKRESPONSE']._serialized_start=884
+  _globals['_RECEIVESTOCKRESPONSE']._serialized_end=951
+  _globals['_DEDUCTSTOCKREQUEST']._serialized_start=953
+  _globals['_DEDUCTSTOCKREQUEST']._serialized_end=1034
+  _globals['_DEDUCTSTOCKRESPONSE']._serialized_start=1036
+  _globals['_DEDUCTSTOCKRESPONSE']._serialized_end=1109
+  _globals['_RESTOCKREQUEST']._serialized_start=1111
+  _globals['_RESTOCKREQUEST']._serialized_end=1151
+  _globals['_RESTOCKRESPONSE']._serialized_start=1153
+  _globals['_RESTOCKRESPONSE']._serialized_end=1219
+  _globals['_DEDUCTSTOCK']._serialized_start=1221
+  _globals['_DEDUCTSTOCK']._serialized_end=1271
+  _globals['_STOCKDEDUCTED']._serialized_start=1273
+  _globals['_STOCKDEDUCTED']._serialized_end=1325
+  _globals['_RESTOCKED']._serialized_start=1327
+  _globals['_RESTOCKED']._serialized_end=1375
+  _globals['_INVENTORYSERVICE']._serialized_start=1378
+  _globals['_INVENTORYSERVICE']._serialized_end=1960
 # @@protoc_insertion_point(module_scope)

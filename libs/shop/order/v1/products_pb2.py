@@ -26,7 +26,7 @@ from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cshop/order/v1/products.proto\x12\rshop.order.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bshop/kernel/v1/kernel.proto\"p\n\x07Product\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x16\n\tavailable\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x0c\n\n_available\" \n\x11GetProductRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\"t\n\x12GetProductResponse\x12\'\n\x07product\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Product\x12\r\n\x05stale\x18\x02 \x01(\x08\x12&\n\x03\x61ge\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration2c\n\x0eProductService\x12Q\n\nGetProduct\x12 .shop.order.v1.GetProductRequest\x1a!.shop.order.v1.GetProductResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cshop/order/v1/products.proto\x12\rshop.order.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bshop/kernel/v1/kernel.proto\"p\n\x07Product\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x16\n\tavailable\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x0c\n\n_available\" \n\x11GetProductRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\"t\n\x12GetProductResponse\x12\'\n\x07product\x18\x01 \x01(\x0b\x32\x16.shop.order.v1.Product\x12\r\n\x05stale\x18\x02 \x01(\x08\x12&\n\x03\x61ge\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\"<\n\x13ListProductsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\x90\x01\n\x14ListProductsResponse\x12(\n\x08products\x18\x01 \x03(\x0b\x32\x16.shop.order.v1.Product\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\r\n\x05stale\x18\x03 \x01(\x08\x12&\n\x03\x61ge\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration2\xbc\x01\n\x0eProductService\x12Q\n\nGetProduct\x12 .shop.order.v1.GetProductRequest\x1a!.shop.order.v1.GetProductResponse\x12W\n\x0cListProducts\x12\".shop.order.v1.ListProductsRequest\x1a#.shop.order.v1.ListProductsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,6 +39,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETPRODUCTREQUEST']._serialized_end=254
   _globals['_GETPRODUCTRESPONSE']._serialized_start=256
   _globals['_GETPRODUCTRESPONSE']._serialized_end=372
-  _globals['_PRODUCTSERVICE']._serialized_start=374
-  _globals['_PRODUCTSERVICE']._serialized_end=473
+  _globals['_LISTPRODUCTSREQUEST']._serialized_start=374
+  _globals['_LISTPRODUCTSREQUEST']._serialized_end=434
+  _globals['_LISTPRODUCTSRESPONSE']._serialized_start=437
+  _globals['_LISTPRODUCTSRESPONSE']._serialized_end=581
+  _globals['_PRODUCTSERVICE']._serialized_start=584
+  _globals['_PRODUCTSERVICE']._serialized_end=772
 # @@protoc_insertion_point(module_scope)

@@ -40,6 +40,11 @@ class ProductServiceStub:
                 request_serializer=shop_dot_order_dot_v1_dot_products__pb2.GetProductRequest.SerializeToString,
                 response_deserializer=shop_dot_order_dot_v1_dot_products__pb2.GetProductResponse.FromString,
                 _registered_method=True)
+        self.ListProducts = channel.unary_unary(
+                '/shop.order.v1.ProductService/ListProducts',
+                request_serializer=shop_dot_order_dot_v1_dot_products__pb2.ListProductsRequest.SerializeToString,
+                response_deserializer=shop_dot_order_dot_v1_dot_products__pb2.ListProductsResponse.FromString,
+                _registered_method=True)
 
 
 class ProductServiceServicer:
@@ -54,6 +59,13 @@ class ProductServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListProducts(self, request, context):
+        """Lists the products in SKU order, with the same fallback as `GetProduct`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ProductServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -61,6 +73,11 @@ def add_ProductServiceServicer_to_server(servicer, server):
                     servicer.GetProduct,
                     request_deserializer=shop_dot_order_dot_v1_dot_products__pb2.GetProductRequest.FromString,
                     response_serializer=shop_dot_order_dot_v1_dot_products__pb2.GetProductResponse.SerializeToString,
+            ),
+            'ListProducts': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListProducts,
+                    request_deserializer=shop_dot_order_dot_v1_dot_products__pb2.ListProductsRequest.FromString,
+                    response_serializer=shop_dot_order_dot_v1_dot_products__pb2.ListProductsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -91,6 +108,33 @@ class ProductService:
             '/shop.order.v1.ProductService/GetProduct',
             shop_dot_order_dot_v1_dot_products__pb2.GetProductRequest.SerializeToString,
             shop_dot_order_dot_v1_dot_products__pb2.GetProductResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListProducts(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/shop.order.v1.ProductService/ListProducts',
+            shop_dot_order_dot_v1_dot_products__pb2.ListProductsRequest.SerializeToString,
+            shop_dot_order_dot_v1_dot_products__pb2.ListProductsResponse.FromString,
             options,
             channel_credentials,
             insecure,

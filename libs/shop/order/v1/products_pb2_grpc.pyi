@@ -37,6 +37,8 @@ class ProductServiceStub:
     """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
     data and sets `stale`.
     """
+    ListProducts: _grpc.UnaryUnaryMultiCallable[_products_pb2.ListProductsRequest, _products_pb2.ListProductsResponse]
+    """Lists the products in SKU order, with the same fallback as `GetProduct`."""
 
 @_typing.type_check_only
 class ProductServiceAsyncStub(ProductServiceStub):
@@ -47,6 +49,8 @@ class ProductServiceAsyncStub(ProductServiceStub):
     """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
     data and sets `stale`.
     """
+    ListProducts: _aio.UnaryUnaryMultiCallable[_products_pb2.ListProductsRequest, _products_pb2.ListProductsResponse]  # type: ignore[assignment]
+    """Lists the products in SKU order, with the same fallback as `GetProduct`."""
 
 class ProductServiceServicer(metaclass=_abc_1.ABCMeta):
     """Product information and availability for storefronts."""
@@ -60,5 +64,13 @@ class ProductServiceServicer(metaclass=_abc_1.ABCMeta):
         """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
         data and sets `stale`.
         """
+
+    @_abc_1.abstractmethod
+    def ListProducts(
+        self,
+        request: _products_pb2.ListProductsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_products_pb2.ListProductsResponse, _abc.Awaitable[_products_pb2.ListProductsResponse]]:
+        """Lists the products in SKU order, with the same fallback as `GetProduct`."""
 
 def add_ProductServiceServicer_to_server(servicer: ProductServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
