@@ -410,9 +410,9 @@ def _from_unix_ms(unix_ms: int) -> datetime:
     return datetime.fromtimestamp(unix_ms / 1000, UTC)
 
 
-def trail_router(service: str, get_context: Callable[[], FrameworkContext]) -> APIRouter:
+def trail_router(get_context: Callable[[], FrameworkContext]) -> APIRouter:
     """Create the route that returns the audit trail of a distributed transaction."""
-    router = APIRouter(prefix="/v1", tags=[service])
+    router = APIRouter(prefix="/v1", tags=["audit trail"])
 
     @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
     async def get_trail(transaction_id: TransactionId) -> AuditTrail:

@@ -38,7 +38,7 @@ from dockyard.http.json_bodies import JsonLimitsMiddleware
 from dockyard.http.limits import MAX_BODY_BYTES, SMALL_BODY_BYTES
 from dockyard.http.matched_route import PROBE_PATHS, get_matched_route, is_probe
 from dockyard.http.normalisation import DetachFromClientMiddleware, RequestNormalisationMiddleware, starts_event_stream
-from dockyard.http.openapi import complete_openapi
+from dockyard.http.openapi import complete_openapi, sort_paths
 from dockyard.http.problem_details import (
     HTTP_METHODS,
     on_dockyard_error,
@@ -232,8 +232,13 @@ class _ServiceApp(FastAPI):
         super().frontend(path, **options)
 
     def openapi(self) -> dict[str, Any]:
-        """Return FastAPI's OpenAPI document with the error responses added."""
-        return self.openapi_schema or complete_openapi(super().openapi())
+        """Return FastAPI's OpenAPI document with the error responses added, and the application's routes first."""
+        if self.openapi_schema:
+            return self.openapi_schema
+
+        document = complete_openapi(super().openapi())
+        sort_paths(document, self.routes)
+        return document
 
 
 def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:

@@ -1,12 +1,16 @@
-"""Additions to FastAPI's OpenAPI document: error responses and integer formats.
+"""Additions to FastAPI's OpenAPI document: error responses, integer formats and the order of the paths.
 
 Routes declare only their successful responses. The possible errors are derived from each operation's method and inputs.
 """
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from fastapi.routing import iter_route_contexts
+from starlette.routing import BaseRoute
+
+from dockyard.http.matched_route import PROBE_PATHS
 from dockyard.http.problem_details import PROBLEM_MEDIA_TYPE, TITLES, Problem
 
 _SCHEMAS = "#/components/schemas/"
@@ -57,6 +61,22 @@ def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
     schemas.update({**definitions, Problem.__name__: schema})
     _add_int64_formats(document)
     return document
+
+
+def sort_paths(document: dict[str, Any], routes: Sequence[BaseRoute]) -> None:
+    """Order an OpenAPI document's paths in place: the application's, the framework's, then the health checks.
+
+    Swagger UI shows the groups in the order of their first paths. The framework has to register its routes first.
+    """
+    framework_paths = {
+        route.path_format
+        for route in iter_route_contexts(routes)
+        if getattr(route.endpoint, "__module__", "").startswith("dockyard.")
+    }
+
+    paths = document["paths"]
+    ordered = sorted(paths, key=lambda path: (path in PROBE_PATHS, path in framework_paths))
+    document["paths"] = {path: paths[path] for path in ordered}
 
 
 def _list_error_statuses(method: str, path: str, spec: Mapping[str, Any]) -> list[int]:

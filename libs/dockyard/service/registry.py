@@ -221,7 +221,7 @@ class ServiceRegistry(Generic[S]):
                     add_ParticipantServiceServicer_to_server,
                 )
             )
-            self.apis.app.include_router(trail_router(self.name, lambda: self.context))
+            self.apis.app.include_router(trail_router(lambda: self.context))
         self.actions[action.name] = registered
         self.add_resource(registered.start)
         return registered

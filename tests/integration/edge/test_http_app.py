@@ -16,6 +16,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 from pydantic import BaseModel, ConfigDict, Field
 
+from dockyard import Service
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -380,6 +381,26 @@ async def test_openapi_lists_every_status_of_an_operation(
         assert required == {"429": True, "503": True, "409": False, "504": False}.get(status)
     assert set(document["components"]["schemas"]["Problem"]["properties"]) == set(Problem.model_fields)
     assert "HTTPValidationError" not in document["components"]["schemas"]
+
+
+def list_groups(app: FastAPI) -> list[str]:
+    """Return the groups of an application's operations in the order in which Swagger UI shows them."""
+    document = app.openapi()
+    declared = [tag["name"] for tag in document.get("tags", ())]
+    operations = [operation for methods in document["paths"].values() for operation in methods.values()]
+    used = [tag for operation in operations for tag in operation.get("tags", ["default"])]
+    return list(dict.fromkeys([*declared, *used]))
+
+
+def test_docs_begin_with_the_routes_of_the_application() -> None:
+    service = Service("harbour")
+    service.erasure()  # A service with an action has the route of the audit trail.
+    service.app.get("/tides")(lambda: None)
+    service.app.include_router(berths_router(asyncio.Event()))
+    service.admin_app.get("/cranes", tags=["cranes"])(lambda: None)
+
+    assert list_groups(service.app) == ["default", "berths", "audit trail", "monitoring"]
+    assert list_groups(service.admin_app) == ["cranes", "messages", "timers", "monitoring"]
 
 
 async def test_every_openapi_reference_resolves(client: httpx.AsyncClient) -> None:
