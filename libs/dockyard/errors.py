@@ -77,6 +77,8 @@ class InvalidRequestError(DockyardError):
 
     Attributes:
         fields: Maps the path of each invalid field, such as "guests.0.name", to the requirement that it violates.
+            With a field, a REST API responds with 422 and a pointer to each field in `errors`, and otherwise with 400.
+            A path may also be the name of a route's parameter. A gRPC API lists the fields in `BadRequest`.
     """
 
     default_code = "invalid-request"

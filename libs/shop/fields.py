@@ -1,6 +1,8 @@
 """The constraints on the shop's string fields, for REST, gRPC and domain code."""
 
-from typing import Annotated, Any
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Annotated, Any, Protocol
 
 from pydantic import Field
 
@@ -76,3 +78,42 @@ def generated_id_field(name: str, owner: str, prefix: str) -> Any:
 def invalid_field_error(name: str, requirement: str) -> InvalidRequestError:
     """Return the error for a field that violates a requirement, such as "must not be negative"."""
     return InvalidRequestError(f"{name} {requirement}", fields={name: requirement})
+
+
+class ProductLine(Protocol):
+    """A quantity of one product, in an order or a deduction of stock."""
+
+    @property
+    def sku(self) -> str: ...
+
+    @property
+    def quantity(self) -> int: ...
+
+
+def check_lines(lines: Sequence[ProductLine], lines_max: int, quantity_max: int) -> None:
+    """Raise `InvalidRequestError` if the field `lines` has too few or too many items, or an invalid one."""
+    if not 1 <= len(lines) <= lines_max:
+        raise invalid_field_error("lines", f"must have 1 to {lines_max} items, not {len(lines)}")
+
+    skus: set[str] = set()
+    for index, line in enumerate(lines):
+        ID.check(f"lines.{index}.sku", line.sku)
+        if line.sku in skus:
+            raise invalid_field_error(f"lines.{index}.sku", f"must not repeat {line.sku}; combine the quantities")
+        skus.add(line.sku)
+
+        if not 1 <= line.quantity <= quantity_max:
+            raise invalid_field_error(f"lines.{index}.quantity", f"must be 1 to {quantity_max}, not {line.quantity}")
+
+
+@contextmanager
+def nested_in(parent: str) -> Iterator[None]:
+    """Put `parent` before the path of each field that the block refuses, so that `zone` becomes `ship_to.zone`."""
+    try:
+        yield
+    except InvalidRequestError as error:
+        if not error.fields:
+            raise
+        fields = {f"{parent}.{path}": requirement for path, requirement in error.fields.items()}
+        message = "; ".join(f"{path} {requirement}" for path, requirement in fields.items())
+        raise InvalidRequestError(message, code=error.code, fields=fields) from None

@@ -30,9 +30,11 @@ class Money(msgspec.Struct, frozen=True, order=True):
 
     def __post_init__(self) -> None:
         if len(self.currency) != CURRENCY_CODE_LENGTH or not self.currency.isupper():
-            raise InvalidRequestError(f"currency must be three capital letters, got {self.currency!r}")
+            requirement = f"must be three capital letters, got {self.currency!r}"
+            raise InvalidRequestError(f"currency {requirement}", fields={"currency": requirement})
         if abs(self.minor_units) > MINOR_UNITS_MAX:
-            raise InvalidRequestError(f"an amount must be at most {MINOR_UNITS_MAX} minor units")
+            requirement = f"must be at most {MINOR_UNITS_MAX} minor units"
+            raise InvalidRequestError(f"an amount {requirement}", fields={"minor_units": requirement})
 
     @classmethod
     def parse(cls, amount: str, currency: str) -> "Money":

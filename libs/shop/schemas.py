@@ -5,10 +5,9 @@ from typing import Annotated
 from fastapi import Query
 from pydantic import Field
 
-from dockyard import InvalidRequestError
 from dockyard.http import RequestBody, ResponseBody
 from dockyard.validation import TRANSACTION_ID
-from shop.fields import PAGE_TOKEN, POSTCODE, TEXT, Currency, Zone
+from shop.fields import PAGE_TOKEN, POSTCODE, TEXT, Currency, Zone, invalid_field_error
 
 PAGE_SIZE, PAGE_SIZE_MAX = 50, 200
 
@@ -34,7 +33,7 @@ def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = P
     """Return the page size of a gRPC request, in which 0 selects the default. Raises `InvalidRequestError`."""
     size = requested or default
     if not 1 <= size <= maximum:
-        raise InvalidRequestError(f"page_size must be 1 to {maximum}, not {size}")
+        raise invalid_field_error("page_size", f"must be 1 to {maximum}, not {size}")
     return size
 
 

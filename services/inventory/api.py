@@ -116,7 +116,12 @@ async def get_product(sku: Sku) -> ProductOut:
 @router.get("/products")
 async def list_products(
     sku: Annotated[
-        list[Sku], Query(default_factory=list, description="Return only these SKUs. Unknown ones are omitted.")
+        list[Sku],
+        Query(
+            default_factory=list,
+            max_length=queries.LOOKUP_SKUS_MAX,
+            description="Return only these SKUs. Unknown ones are omitted.",
+        ),
     ],
     page_size: Annotated[int, Query(ge=1, le=queries.PAGE_SIZE_MAX)] = queries.PAGE_SIZE,
     page_token: PageToken = "",

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from dockyard import InvalidRequestError, RejectedError
-from shop.fields import ID, TEXT
+from dockyard import RejectedError
+from shop.fields import ID, TEXT, check_lines, invalid_field_error
 from shop.kernel.v1.kernel_pb2 import Line
 from shop.money import Money
 
@@ -28,9 +28,9 @@ class NewProduct:
         ID.check("sku", self.sku)
         TEXT.check("name", self.name)
         if self.price.minor_units <= 0:
-            raise InvalidRequestError(f"price of {self.sku} must be positive, not {self.price.minor_units}")
+            raise invalid_field_error("price.minor_units", f"must be positive, not {self.price.minor_units}")
         if not 0 <= self.on_hand <= ON_HAND_MAX:
-            raise InvalidRequestError(f"stock of {self.sku} must be 0 to {ON_HAND_MAX}, not {self.on_hand}")
+            raise invalid_field_error("on_hand", f"must be 0 to {ON_HAND_MAX}, not {self.on_hand}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,13 @@ class NewProducts:
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.products) <= PRODUCTS_MAX:
-            raise InvalidRequestError(f"a request must have 1 to {PRODUCTS_MAX} products, not {len(self.products)}")
-        if len(set(self.skus)) != len(self.products):
-            raise InvalidRequestError("each SKU may appear only once in products")
+            raise invalid_field_error("products", f"must have 1 to {PRODUCTS_MAX} items, not {len(self.products)}")
+
+        seen: set[str] = set()
+        for index, sku in enumerate(self.skus):
+            if sku in seen:
+                raise invalid_field_error(f"products.{index}.sku", f"must not repeat {sku}")
+            seen.add(sku)
 
     @property
     def skus(self) -> list[str]:
@@ -60,7 +64,7 @@ class Delivery:
     def __post_init__(self) -> None:
         ID.check("sku", self.sku)
         if not 1 <= self.quantity <= ON_HAND_MAX:
-            raise InvalidRequestError(f"quantity must be 1 to {ON_HAND_MAX}, not {self.quantity}")
+            raise invalid_field_error("quantity", f"must be 1 to {ON_HAND_MAX}, not {self.quantity}")
 
     def check_fits(self, received: int) -> None:
         """Raise `RejectedError` if the delivery would take the units received so far above `ON_HAND_MAX`."""
@@ -118,11 +122,4 @@ def _check_available(stock: Stock | None, line: Line) -> None:
 
 def validate_lines(lines: Sequence[Line]) -> None:
     """Validate a stock deduction's number of lines, SKUs and quantities, or raise `InvalidRequestError`."""
-    if not 1 <= len(lines) <= LINES_MAX:
-        raise InvalidRequestError(f"a deduction must have 1 to {LINES_MAX} lines, not {len(lines)}")
-    if len({line.sku for line in lines}) != len(lines):
-        raise InvalidRequestError("each SKU may appear in only one line; add up the quantities")
-    for line in lines:
-        ID.check("sku", line.sku)
-        if not 1 <= line.quantity <= QUANTITY_MAX:
-            raise InvalidRequestError(f"quantity of {line.sku} must be 1 to {QUANTITY_MAX}, not {line.quantity}")
+    check_lines(lines, LINES_MAX, QUANTITY_MAX)

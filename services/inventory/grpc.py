@@ -10,6 +10,7 @@ from dockyard.validation import IDEMPOTENCY_KEY
 from inventory import commands, queries
 from inventory.checkout_step import deduct_stock
 from inventory.domain import Delivery, NewProduct, NewProducts
+from shop.fields import nested_in
 from shop.inventory.v1 import inventory_pb2 as messages
 from shop.inventory.v1.inventory_pb2_grpc import InventoryServiceServicer
 from shop.money import Money
@@ -25,7 +26,7 @@ class InventoryServicer(InventoryServiceServicer):
         self, request: messages.CreateProductsRequest, context: ServicerContext
     ) -> messages.CreateProductsResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
-        new_products = NewProducts([_new_product(item) for item in request.products])
+        new_products = NewProducts([_new_product(index, item) for index, item in enumerate(request.products)])
         await commands.create_products(new_products, key=key)
         return to_message(messages.CreateProductsResponse, products=await queries.get_products(new_products.skus))
 
@@ -67,5 +68,8 @@ class InventoryServicer(InventoryServiceServicer):
         return messages.RestockResponse(restocked=messages.Restocked(lines=returned.lines if returned else []))
 
 
-def _new_product(item: messages.NewProduct) -> NewProduct:
-    return NewProduct(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
+def _new_product(index: int, item: messages.NewProduct) -> NewProduct:
+    with nested_in(f"products.{index}.price"):
+        price = Money(item.price.minor_units, item.price.currency)
+    with nested_in(f"products.{index}"):
+        return NewProduct(item.sku, item.name, price, item.on_hand)

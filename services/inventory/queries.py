@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 from sqlalchemy import select
 
-from dockyard import InvalidRequestError, NotFoundError
+from dockyard import NotFoundError
 from dockyard.http import decode_page_token, encode_page_token
 from inventory.models import Product
 from inventory.service import service
-from shop.fields import ID
+from shop.fields import ID, invalid_field_error
 
 PAGE_SIZE = 100
 PAGE_SIZE_MAX = 1000
@@ -27,7 +27,7 @@ async def get_product(sku: str) -> Product:
 async def get_products(skus: Sequence[str]) -> list[Product]:
     """Return the products with the given SKUs in that order, omitting unknown ones."""
     if len(skus) > LOOKUP_SKUS_MAX:
-        raise InvalidRequestError(f"a request can look up at most {LOOKUP_SKUS_MAX} SKUs, not {len(skus)}")
+        raise invalid_field_error("skus", f"must have at most {LOOKUP_SKUS_MAX} items, not {len(skus)}")
     async with service.session() as session:
         rows = await session.scalars(select(Product).where(Product.sku.in_(list(skus))))
         products = {product.sku: product for product in rows}

@@ -14,8 +14,8 @@ from typing import Annotated, Any, get_args
 
 import msgspec
 
-from dockyard import Aggregate, ConflictError, InvalidRequestError, Personal, RejectedError, event
-from shop.fields import CUSTOMER_ID, ID
+from dockyard import Aggregate, ConflictError, Personal, RejectedError, event
+from shop.fields import CUSTOMER_ID, check_lines, invalid_field_error
 from shop.money import MINOR_UNITS_MAX, Money
 
 ORDER_ID_PREFIX = "ord"
@@ -85,21 +85,12 @@ class OrderRequest(msgspec.Struct, frozen=True):
     coordination: str
 
     def __post_init__(self) -> None:
-        if not self.lines:
-            raise InvalidRequestError("an order must have at least one line")
-        if len(self.lines) > LINES_MAX:
-            raise InvalidRequestError(f"an order must have at most {LINES_MAX} lines, not {len(self.lines)}")
         CUSTOMER_ID.check("customer_id", self.customer_id)
-        for line in self.lines:
-            ID.check("sku", line.sku)
-            if not 1 <= line.quantity <= QUANTITY_MAX:
-                raise InvalidRequestError(f"quantity of {line.sku} must be 1 to {QUANTITY_MAX}, not {line.quantity}")
-        if len({line.sku for line in self.lines}) != len(self.lines):
-            raise InvalidRequestError("each product may appear in one line only; combine the quantities")
+        check_lines(self.lines, LINES_MAX, QUANTITY_MAX)
+
         if self.coordination not in COORDINATIONS:
-            raise InvalidRequestError(
-                f"coordination must be one of {', '.join(COORDINATIONS)}, not {self.coordination!r}"
-            )
+            choices = ", ".join(COORDINATIONS)
+            raise invalid_field_error("coordination", f"must be one of {choices}, not {self.coordination!r}")
 
 
 @event("OrderPlaced")

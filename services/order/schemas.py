@@ -188,24 +188,28 @@ class ProductPageOut(ResponseBody):
 def parse_position(value: str) -> int:
     """Return the event position that a client has sent, or 0 for an empty string. Raises `InvalidRequestError`."""
     if value and not (value.isascii() and value.isdecimal() and len(value) <= POSITION_DIGITS_MAX):
-        raise InvalidRequestError(
-            f"{value[:40]!r} is not a valid position; use one from an earlier response", code="position-invalid"
-        )
+        raise invalid_position_error(value)
     return int(value or 0)
 
 
-def validate_version(version: int) -> int:
+def invalid_position_error(value: str) -> InvalidRequestError:
+    """Return the error for a bad position in gRPC's field `after`, or in the header that REST's `after` receives."""
+    requirement = f"must be the position of an earlier response, not {value[:40]!r}"
+    return InvalidRequestError(f"after {requirement}", code="position-invalid", fields={"after": requirement})
+
+
+def validate_version(version: int, field: str = "as_of") -> int:
     """Return the version with which a client asks for an order's past state. Raises `InvalidRequestError`."""
     if not 1 <= version <= VERSION_MAX:
-        raise invalid_field_error("as_of", f"must be a version from 1 to {VERSION_MAX}")
+        raise invalid_field_error(field, f"must be a version from 1 to {VERSION_MAX}")
     return version
 
 
-def validate_timestamp(at: datetime) -> datetime:
+def validate_timestamp(at: datetime, field: str = "as_of") -> datetime:
     """Return the time with which a client asks for an order's past state. Raises `InvalidRequestError`."""
     if at.tzinfo is None:
-        raise invalid_field_error("as_of", "must have a time zone: append Z for UTC")
+        raise invalid_field_error(field, "must have a time zone: append Z for UTC")
     # Compare the year as written: a conversion to UTC could overflow near the limits of `datetime`.
     if not YEAR_MIN < at.year < YEAR_MAX:
-        raise invalid_field_error("as_of", f"must be after {YEAR_MIN} and before {YEAR_MAX}")
+        raise invalid_field_error(field, f"must be after {YEAR_MIN} and before {YEAR_MAX}")
     return at

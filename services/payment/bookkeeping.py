@@ -5,14 +5,14 @@ from collections.abc import Sequence
 
 from sqlalchemy import select
 
-from dockyard import ExecutionMode, InvalidRequestError, PendingError, RejectedError, Transaction
+from dockyard import ExecutionMode, PendingError, RejectedError, Transaction
 from dockyard.grpc import to_message
 from payment import domain
 from payment.checkout_step import capture, charge, refund, void, void_in_doubt
 from payment.domain import PaymentStatus, derive_payment_id
 from payment.models import Payment, Posting
 from shop.expired_keys import refuse_expired_key
-from shop.fields import CARD, CUSTOMER_ID
+from shop.fields import CARD, CUSTOMER_ID, invalid_field_error
 from shop.money import Money
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 
@@ -21,7 +21,7 @@ from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 async def add_payment(tx: Transaction, request: ChargeCard) -> None:
     amount = Money(request.amount.minor_units, request.amount.currency)
     if amount.minor_units <= 0:
-        raise InvalidRequestError(f"amount must be positive, not {amount.minor_units}")
+        raise invalid_field_error("amount.minor_units", f"must be positive, not {amount.minor_units}")
     CARD.check("card", request.card)
     await refuse_expired_key(tx, Payment.transaction_id)
     payment = Payment(
@@ -63,7 +63,7 @@ def _check_result(payment: Payment, charged: Charged) -> None:
         amount = {"minor_units": payment.amount_minor, "currency": payment.currency}
         result = {"payment_id": payment.payment_id, "account_id": payment.account_id, "amount": amount}
         example = json.dumps(result | {"provider_reference": ""})
-        raise InvalidRequestError(f"the result must be {example}, with the provider's id of the charge filled in")
+        raise invalid_field_error("result", f"must be {example}, with the provider's id of the charge filled in")
 
 
 @capture.before

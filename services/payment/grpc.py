@@ -8,7 +8,8 @@ from dockyard.auth import allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
 from payment import checkout_step, commands, queries
-from shop.fields import CUSTOMER_ID, ID
+from shop.fields import CUSTOMER_ID, ID, nested_in
+from shop.money import Money
 from shop.payment.v1 import payment_pb2 as pb
 from shop.payment.v1.payment_pb2_grpc import PaymentServiceServicer
 from shop.schemas import resolve_page_size
@@ -43,7 +44,10 @@ class PaymentServicer(PaymentServiceServicer):
 
     @allow_users(PAYMENTS)
     async def Charge(self, request: pb.ChargeRequest, context: ServicerContext) -> pb.ChargeResponse:
-        card = pb.ChargeCard(account_id=request.account_id, amount=request.amount, card=request.card_token)
+        with nested_in("amount"):
+            amount = Money(request.amount.minor_units, request.amount.currency)
+
+        card = to_message(pb.ChargeCard, account_id=request.account_id, amount=amount, card=request.card_token)
         return pb.ChargeResponse(charged=await commands.charge_directly(card, transaction_id=request.transaction_id))
 
     @allow_users(PAYMENTS)

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from sqlalchemy import exists, func, select
 
-from dockyard import InvalidRequestError, NotFoundError
+from dockyard import NotFoundError
 from dockyard.http import decode_page_token, encode_page_token
 from payment.domain import customer_account, derive_payment_id
 from payment.models import Account, Payment, Posting
@@ -48,9 +48,7 @@ async def get_account(account_id: str) -> AccountBalance:
 async def list_postings(account_id: str, page_token: str, limit: int) -> tuple[Sequence[Posting], str]:
     """Return one page of an account's postings, newest first, and the next page token. Raises `NotFoundError`."""
     _require_access(account_id)
-    before = decode_page_token(page_token, "postings", account_id) or str(POSTING_ID_MAX)
-    if not before.isdecimal() or int(before) > POSTING_ID_MAX:
-        raise InvalidRequestError("page_token is invalid; use the token of a previous page", code="page-token-invalid")
+    before = decode_page_token(page_token, "postings", account_id, is_key=_is_posting_id) or str(POSTING_ID_MAX)
     query = select(Posting).where(Posting.account == customer_account(account_id), Posting.posting_id < int(before))
     async with service.session() as session:
         postings = (await session.scalars(query.order_by(Posting.posting_id.desc()).limit(limit + 1))).all()
@@ -58,6 +56,10 @@ async def list_postings(account_id: str, page_token: str, limit: int) -> tuple[S
         await get_account(account_id)
     next_cursor = str(postings[limit - 1].posting_id) if len(postings) > limit else ""
     return postings[:limit], encode_page_token(next_cursor, "postings", account_id)
+
+
+def _is_posting_id(key: str) -> bool:
+    return key.isascii() and key.isdecimal() and int(key) <= POSTING_ID_MAX
 
 
 async def get_payment(payment_id: str) -> Payment:

@@ -19,7 +19,7 @@ from dockyard.validation import IDEMPOTENCY_KEY
 from payment.checkout_step import charge
 from payment.models import Payment
 from payment.service import service
-from shop.fields import ID
+from shop.fields import ID, invalid_field_error
 
 SIGNATURE_HEADER = APIKeyHeader(
     name="webhook-signature",
@@ -70,11 +70,17 @@ async def receive_webhook(request: Request, body: Annotated[bytes, Security(veri
     """Accept the payment provider's notice that a charge has changed. Each `webhook-id` takes effect once."""
     try:
         changed = msgspec.json.decode(body, type=WebhookBody).data
+    except msgspec.ValidationError as error:
+        raise invalid_field_error("data", f"must describe a charge: {error}") from None
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise InvalidRequestError(f"the webhook is not about a charge: {error}") from None
-    webhook_id = IDEMPOTENCY_KEY.check("webhook-id", request.headers["webhook-id"])
+        raise InvalidRequestError(f"the body is not valid JSON: {error}", code="malformed-body") from None
+
+    webhook_id = request.headers["webhook-id"]
+    if not IDEMPOTENCY_KEY.is_valid(webhook_id):
+        raise InvalidRequestError(f"the header webhook-id {IDEMPOTENCY_KEY.requirement}")
+
     async with service.rate_limited(REDELIVERY_RATE, webhook_id):
-        await refresh_payment(RefreshPayment(ID.check("reference", changed.reference)), key=webhook_id)
+        await refresh_payment(RefreshPayment(ID.check("data.reference", changed.reference)), key=webhook_id)
 
 
 @service.command()

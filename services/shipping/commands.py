@@ -65,14 +65,14 @@ async def dispatch(tx: Transaction, request: Dispatch) -> None:
 @service.command()
 async def create_carrier(tx: Transaction, carrier: shipping_pb2.Carrier) -> None:
     """Create a carrier, or update its name and daily capacity. Existing bookings stay valid."""
-    capacities = sorted((item.zone, item.parcels_per_day) for item in carrier.zones)
+    capacities = [(item.zone, item.parcels_per_day) for item in carrier.zones]
     domain.check_carrier(carrier.carrier_id, carrier.name, capacities)
     await tx.session.execute(
         insert(Carrier)
         .values(carrier_id=carrier.carrier_id, name=carrier.name)
         .on_conflict_do_update(index_elements=[Carrier.carrier_id], set_={"name": carrier.name})
     )
-    for zone, parcels_per_day in capacities:
+    for zone, parcels_per_day in sorted(capacities):
         await tx.session.merge(CarrierZone(carrier_id=carrier.carrier_id, zone=zone, parcels_per_day=parcels_per_day))
         await tx.session.execute(
             update(CapacityDay)

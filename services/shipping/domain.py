@@ -5,8 +5,8 @@ from datetime import date, timedelta
 from enum import StrEnum
 from typing import Protocol, TypeVar
 
-from dockyard import ConflictError, InvalidRequestError, RejectedError
-from shop.fields import ADDRESS_FIELDS, ID, TEXT, ZONE
+from dockyard import ConflictError, RejectedError
+from shop.fields import ADDRESS_FIELDS, ID, TEXT, ZONE, invalid_field_error
 
 PARCELS_MAX = 100
 PARCELS_PER_DAY_MAX = 10**9
@@ -42,20 +42,28 @@ SlotT = TypeVar("SlotT", bound=Slot)
 def check_booking(address: Mapping[str, str], parcels: int) -> None:
     """Raise `InvalidRequestError` if an address field or the number of parcels is invalid."""
     for name, constraint in ADDRESS_FIELDS.items():
-        constraint.check(name, address[name])
+        constraint.check(f"address.{name}", address[name])
     if not 1 <= parcels <= PARCELS_MAX:
-        raise InvalidRequestError(f"a shipment must have 1 to {PARCELS_MAX} parcels, not {parcels}")
+        raise invalid_field_error("parcels", f"must be 1 to {PARCELS_MAX}, not {parcels}")
 
 
 def check_carrier(carrier_id: str, name: str, capacities: Sequence[tuple[str, int]]) -> None:
     """Raise `InvalidRequestError` if a carrier or its (zone, parcels per day) pairs are invalid."""
     ID.check("carrier_id", carrier_id)
     TEXT.check("name", name)
-    zones = {ZONE.check("zone", zone) for zone, _ in capacities}
-    if not 1 <= len(capacities) <= ZONES_MAX or len(zones) < len(capacities):
-        raise InvalidRequestError(f"a carrier must have 1 to {ZONES_MAX} zones, without duplicates")
-    if any(not 0 <= parcels <= PARCELS_PER_DAY_MAX for _, parcels in capacities):
-        raise InvalidRequestError(f"parcels_per_day must be 0 to {PARCELS_PER_DAY_MAX}")
+    if not 1 <= len(capacities) <= ZONES_MAX:
+        raise invalid_field_error("zones", f"must have 1 to {ZONES_MAX} items, not {len(capacities)}")
+
+    seen: set[str] = set()
+    for index, (zone, parcels) in enumerate(capacities):
+        ZONE.check(f"zones.{index}.zone", zone)
+        if zone in seen:
+            raise invalid_field_error(f"zones.{index}.zone", f"must not repeat {zone}")
+        seen.add(zone)
+
+        if not 0 <= parcels <= PARCELS_PER_DAY_MAX:
+            requirement = f"must be 0 to {PARCELS_PER_DAY_MAX}, not {parcels}"
+            raise invalid_field_error(f"zones.{index}.parcels_per_day", requirement)
 
 
 def bookable_dates(today: date, booking_window_days: int) -> list[date]:

@@ -9,7 +9,7 @@ from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
 from shipping import checkout_step, commands, queries
 from shipping.domain import ShipmentStatus
-from shop.fields import ID
+from shop.fields import ID, nested_in
 from shop.schemas import resolve_page_size
 from shop.scopes import CARRIERS, DISPATCH
 from shop.shipping.v1 import shipping_pb2 as pb
@@ -24,7 +24,8 @@ class ShippingServicer(ShippingServiceServicer):
         self, request: pb.CreateCarrierRequest, context: ServicerContext
     ) -> pb.CreateCarrierResponse:
         key = IDEMPOTENCY_KEY.check("idempotency_key", request.idempotency_key)
-        await commands.create_carrier(request.carrier, key=key)
+        with nested_in("carrier"):
+            await commands.create_carrier(request.carrier, key=key)
         return pb.CreateCarrierResponse(carrier=request.carrier)
 
     @allow_users(CARRIERS)

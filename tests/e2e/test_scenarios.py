@@ -94,7 +94,7 @@ def test_a_scenario_fails_without_its_protection(patched: LocalPlatform, name: s
     ("query", "status"),
     [
         ({"names": "saga.before-call:charge.do", "seconds": 601}, 422),
-        ({"names": "saga.after-call:charge.do", "effect": "reject"}, 400),
+        ({"names": "saga.after-call:charge.do", "effect": "reject"}, 422),
         ({"names": "nowhere"}, 404),
     ],
 )

@@ -187,7 +187,7 @@ def _add_action_routes(routes: APIRouter, admin: Callable[[], DistributedTransac
     async def send_signal(transaction_id: TransactionId, body: SignalIn, key: IdempotencyKey) -> OperatorActionResult:
         """Send a signal to a saga's wait. The outcome is `accepted`, `kept` or `duplicate`.
 
-        Returns 409 if the signal is too late, and 400 if it does not fit the wait's type.
+        Returns 409 if the signal is too late, and 422 if it does not fit the wait's type.
         """
         action, operator = OperatorActionType.SIGNAL, current_caller().subject
         signal = json.dumps(body.signal, sort_keys=True)

@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 
 from dockyard.errors import ConflictError, InvalidRequestError
 from dockyard.payload_types import annotations_of
-from dockyard.payloads import Codec
+from dockyard.payloads import Codec, contains_nul
 from dockyard.saga.definition import SagaPlan, Step
 
 MISSING = object()
@@ -44,6 +44,8 @@ def to_stored_signal(step: Step, text: str) -> Any:
     """
     codec, given = step.result_codec, json.loads(text)
     try:
+        if contains_nul(given):
+            raise InvalidRequestError("it must not contain a NUL character")
         if issubclass(codec.type, Message):
             return codec.to_json(json_format.ParseDict(given, codec.type()))
         stored = codec.to_json(codec.from_json(given))
@@ -54,7 +56,10 @@ def to_stored_signal(step: Step, text: str) -> Any:
             raise InvalidRequestError(f"fields of the wrong JSON type: {mistyped}")
     except (InvalidRequestError, json_format.ParseError, TypeError) as error:
         problem = error.message if isinstance(error, InvalidRequestError) else error
-        raise InvalidRequestError(f"the signal for {step.name} must be {describe_type(codec)}; {problem}") from error
+        requirement = f"must be {describe_type(codec)}; {problem}"
+        raise InvalidRequestError(
+            f"the signal for {step.name} {requirement}", fields={"signal": requirement}
+        ) from error
     return stored
 
 

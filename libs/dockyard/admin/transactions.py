@@ -65,7 +65,7 @@ from dockyard.saga.waits import SignalOutcome
 from dockyard.telemetry.logs import get_logger
 from dockyard.transaction import Transaction
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from dockyard.validation import TRANSACTION_ID
+from dockyard.validation import TRANSACTION_ID, invalid_fields_error
 
 ACTIVE_STATES, ENDED_STATES = ("running", "compensating", "parked"), ("completed", "compensated")
 UNFINISHED_STATES = (*ACTIVE_STATES, "waiting")
@@ -197,7 +197,7 @@ class DistributedTransactionAdmin:
         """Return a page of distributed transactions in id order, omitting sagas whose log this replica cannot read."""
         if state not in STATE_FILTERS:
             choices = ", ".join(filter(None, STATE_FILTERS))
-            raise InvalidRequestError(f"state must be empty or one of {choices}, not {state[:40]!r}")
+            raise invalid_fields_error({"state": f"must be empty or one of {choices}, not {state[:40]!r}"})
         scope = ("transactions", state, kind, prefix, str(newest_first), business_key)
         after = decode_page_token(page_token, *scope) or (prefix + ID_MAX if newest_first else _id_before(prefix))
         query = DistributedTransactionQuery(

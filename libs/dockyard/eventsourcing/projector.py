@@ -204,7 +204,7 @@ class Projector:
         async with self._database.read() as connection:
             if position > await PostgresEventStore(connection).get_last_position():
                 message = f"{str(position)[:40]!r} is not a valid position; use one from an earlier response"
-                raise InvalidRequestError(message, code="position-invalid")
+                raise InvalidRequestError(message, code="position-invalid", fields={"position": message})
         self._waiter_count += 1
         self._urgent_wakeup.set()
         self.wake()

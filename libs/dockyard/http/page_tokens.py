@@ -51,6 +51,6 @@ def decode_page_token(token: str, *scope: str, is_key: Callable[[str], bool] = T
             key = decoded.removeprefix(_scope_checksum(scope))
             if key != decoded and is_key(key):
                 return key
-    raise InvalidRequestError(
-        "page_token is not valid for this list; use the previous page's next_page_token", code="page-token-invalid"
-    )
+
+    problem = "is not valid for this list; use the previous page's next_page_token"
+    raise InvalidRequestError(f"page_token {problem}", code="page-token-invalid", fields={"page_token": problem})

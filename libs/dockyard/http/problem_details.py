@@ -20,6 +20,7 @@ from starlette.websockets import WebSocketState
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
+    InvalidRequestError,
     LoadShedError,
     PermissionDeniedError,
     RateLimitedError,
@@ -27,7 +28,8 @@ from dockyard.errors import (
     UnavailableError,
     get_retry_after,
 )
-from dockyard.http.problem_types import find_advice
+from dockyard.http.field_locations import locate_field
+from dockyard.http.problem_types import FIX_FIELDS, find_advice
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import add_error_event, current_ids
 
@@ -126,8 +128,17 @@ def problem_response(
 
 
 def to_http_status(error: DockyardError) -> int:
-    """Return the HTTP status for an error."""
+    """Return the HTTP status for an error. An `InvalidRequestError` gets 422 if it names a field, and otherwise 400."""
+    if _get_invalid_fields(error):
+        return FIX_FIELDS.status
     return find_advice(type(error)).status
+
+
+def _get_invalid_fields(error: DockyardError) -> dict[str, str]:
+    """Return the requirement of each field that an error names. An empty path means the whole request."""
+    if not isinstance(error, InvalidRequestError):
+        return {}
+    return {path: requirement for path, requirement in error.fields.items() if path}
 
 
 async def on_dockyard_error(request: HTTPConnection, error: Exception) -> Any:
@@ -149,8 +160,17 @@ async def on_dockyard_error(request: HTTPConnection, error: Exception) -> Any:
 
 def to_problem_response(error: DockyardError, scope: Scope) -> Response:
     """Convert an error to a problem details response, with `Retry-After` if the error has a retry delay."""
-    status, headers = to_http_status(error), build_error_headers(error)
-    return problem_response(status, error.code, error.message, scope, details=error.details, headers=headers)
+    fields = list(_get_invalid_fields(error).items())
+    problems = [
+        FieldProblem(pointer=_json_pointer(locate_field(path, scope)), detail=requirement)
+        for path, requirement in fields[:FIELD_PROBLEMS_MAX]
+    ]
+
+    status = to_http_status(error)
+    headers = build_error_headers(error)
+    return problem_response(
+        status, error.code, error.message, scope, details=error.details, errors=problems, headers=headers
+    )
 
 
 def build_error_headers(error: DockyardError) -> dict[str, str]:

@@ -137,8 +137,8 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "method-not-allowed": ProblemType("The path exists but does not support this method.", USE_OTHER_METHOD),
     "no-such-path": ProblemType("No route matches this path.", CHECK_URL),
     "not-found": ProblemType("There is no resource with this id.", CHECK_URL),
-    "page-token-invalid": ProblemType("The `page_token` did not come from a previous page of this list.", FIX_REQUEST),
-    "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_REQUEST),
+    "page-token-invalid": ProblemType("The `page_token` did not come from a previous page of this list.", FIX_FIELDS),
+    "position-invalid": ProblemType("Dockyard-After must be the Dockyard-Position of an earlier write.", FIX_FIELDS),
     "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
     "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", FIX_REQUEST),
     # Authentication and authorisation.
@@ -273,11 +273,14 @@ def document_error(
         code: The error's `code`, such as `no-rooms`.
         meaning: One sentence, such as "The hotel has no free room on these dates.".
         error: The class with which the code is raised, which determines the status and the advice. Or a status and
-            advice of its own, such as `(402, "Top up your balance.")`.
+            advice of its own, such as `(402, "Top up your balance.")`. For `InvalidRequestError`, the page explains
+            both statuses: 422 for an error with `fields`, and 400 for one without.
         alternative: The same for a code that is also raised with a second class.
     """
     kinds = (error, alternative) if alternative else (error,)
     advice = [ErrorHandlingAdvice(*kind) if isinstance(kind, tuple) else find_advice(kind) for kind in kinds]
+    if FIX_REQUEST in advice:
+        advice.insert(advice.index(FIX_REQUEST), FIX_FIELDS)
     PROBLEM_TYPES[code] = ProblemType(meaning, *advice)
 
 

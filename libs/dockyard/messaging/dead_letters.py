@@ -18,11 +18,11 @@ from dockyard.auth.identity import current_caller
 from dockyard.auth.routes import OPERATORS, READING_OPERATORS
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Connection
-from dockyard.errors import ConflictError, InvalidRequestError, NotFoundError
+from dockyard.errors import ConflictError, NotFoundError
 from dockyard.http.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute
 from dockyard.http.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from dockyard.jobs.table import promote_successors
-from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID
+from dockyard.validation import JUSTIFICATION, KEYWORD, MESSAGE_ID, invalid_fields_error
 
 ID_MAX = 2**63 - 1
 # The values of the column `parked` that each state filter selects.
@@ -214,7 +214,7 @@ def dead_letter_router(get_context: Callable[[], FrameworkContext]) -> APIRouter
     ) -> DeferredMessagePageOut:
         """List the failing timers, events, deliveries, outside calls and other jobs, oldest first."""
         if state not in PARKED_BY_STATE:
-            raise InvalidRequestError(f"state must be dead-lettered, deferred or empty, not {state[:40]!r}")
+            raise invalid_fields_error({"state": f"must be dead-lettered, deferred or empty, not {state[:40]!r}"})
         after = decode_page_token(page_token, "messages", state, is_key=MESSAGE_ID.is_valid)
         params = {"after": int(after or 0), "parked": PARKED_BY_STATE[state], "limit": page_size}
         async with get_context().database.read() as connection:

@@ -33,7 +33,9 @@ WRITE_GRACE_SECONDS = 5
 class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     @allow_users()
     async def PlaceOrder(self, request: order_pb2.PlaceOrderRequest, context: Any) -> order_pb2.PlaceOrderResponse:
-        address = {name: rule.check(name, getattr(request.ship_to, name)) for name, rule in ADDRESS_FIELDS.items()}
+        address = {
+            name: rule.check(f"ship_to.{name}", getattr(request.ship_to, name)) for name, rule in ADDRESS_FIELDS.items()
+        }
         lines = tuple(OrderLine(line.sku, line.quantity) for line in request.lines)
         order_request = OrderRequest(
             current_customer_id(), lines, Address(**address), request.coordination or ORCHESTRATED
@@ -54,7 +56,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         order_id = ID.check("order_id", request.order_id)
         match request.WhichOneof("as_of"):
             case "version":
-                past = await queries.get_past_order(order_id, version=validate_version(request.version))
+                past = await queries.get_past_order(order_id, version=validate_version(request.version, "version"))
             case "time":
                 past = await queries.get_past_order(order_id, time=_parse_timestamp(request.time))
             case _:
@@ -158,6 +160,6 @@ def _to_history_event(event: RecordedEvent) -> order_pb2.HistoryEvent:
 
 def _parse_timestamp(timestamp: Timestamp) -> datetime:
     try:
-        return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC))
+        return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC), "time")
     except (ValueError, OverflowError):
         raise invalid_field_error("time", "must be a valid timestamp") from None

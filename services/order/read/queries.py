@@ -13,7 +13,7 @@ import msgspec
 from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, literal, select, true
 from sqlalchemy.orm import aliased
 
-from dockyard import RecordedEvent, UnavailableError
+from dockyard import InvalidRequestError, RecordedEvent, UnavailableError
 from dockyard.http import decode_page_token, encode_page_token
 from dockyard.request import current_request
 from order.checkout.choreographed import checkouts
@@ -23,7 +23,7 @@ from order.models import OrderRow
 from order.read.ownership import get_accessible_order, is_staff, require_access
 from order.read.projection import order_view
 from order.read.redaction import PARKED_REASON, hide_internal_details, hide_internal_message
-from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
+from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut, invalid_position_error
 from order.service import orders, service
 from shop.customers import current_customer_id
 
@@ -96,7 +96,10 @@ async def get_timeline(order_id: str) -> tuple[OrderTimelineOut, int]:
 async def _catch_up(position: int | None) -> None:
     # Half of the request's time is left for the query, and for the fallback to the event store.
     timeout_seconds = min(service.settings.read_your_writes_timeout_seconds, current_request().remaining_seconds / 2)
-    await order_view.catch_up(position, timeout_seconds=timeout_seconds)
+    try:
+        await order_view.catch_up(position, timeout_seconds=timeout_seconds)
+    except InvalidRequestError:
+        raise invalid_position_error(str(position)) from None
 
 
 async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[Any]]]:

@@ -120,7 +120,7 @@ async def test_page_token_of_another_caller_is_rejected(client: httpx.AsyncClien
     params = {"token": (await client.get("/pages", headers=ADA)).json()}
 
     assert (await client.get("/pages", params=params, headers=bearer("ada"))).json() == "note_7"
-    assert (await client.get("/pages", params=params, headers=GRACE)).status_code == 400
+    assert (await client.get("/pages", params=params, headers=GRACE)).status_code == 422
 
 
 async def test_rate_limit_counts_per_user_or_else_per_address(client: httpx.AsyncClient) -> None:

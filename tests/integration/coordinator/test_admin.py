@@ -35,7 +35,7 @@ async def test_unfinished_sagas_are_listed_filtered_and_paged(trips: Trips, hote
     ]
     assert [item["transaction_id"] for item in (await trips.get(state="running"))["transactions"]] == [running]
     assert (await trips.get(f"/{finished}"))["transaction"]["reason"] == "completed"
-    assert (await trips.admin.get("/v1/transactions", params={"state": "ended"})).status_code == 400
+    assert (await trips.admin.get("/v1/transactions", params={"state": "ended"})).status_code == 422
     reserving.set()
 
 
@@ -54,7 +54,7 @@ async def test_ended_sagas_are_listed_newest_first_with_their_failure(trips: Tri
     assert await listed(state="all", kind="book-trip-tcc") == [(tcc, "")]
     token = (await trips.get(state="all", newest_first=True, page_size=1))["next_page_token"]
     assert [key for key, _ in await listed(state="all", page_token=token)] == [parked, tcc, completed]
-    assert (await trips.admin.get("/v1/transactions", params={"state": "all", "page_token": token})).status_code == 400
+    assert (await trips.admin.get("/v1/transactions", params={"state": "all", "page_token": token})).status_code == 422
 
 
 async def test_timeline_reports_the_progress_of_each_step(trips: Trips, hotels: FakeParticipant) -> None:

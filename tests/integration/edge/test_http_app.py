@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import httpx
 import pytest
 import pytest_asyncio
-from fastapi import APIRouter, Depends, FastAPI, Query, Request, Response
+from fastapi import APIRouter, Depends, FastAPI, Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 from opentelemetry import trace
 from opentelemetry.sdk.trace import ReadableSpan
@@ -253,6 +253,32 @@ async def test_every_invalid_field_is_reported(client: httpx.AsyncClient) -> Non
     assert {error.pointer for error in problem.errors} == {"/body/ship", "/body/metres", "/body/a~1b~0c"}
     problem = parse_problem(await client.get("/v1/berths", params={"limit": 99}))
     assert [error.pointer for error in problem.errors] == ["/query/limit"]
+
+
+@pytest.mark.parametrize(
+    ("field", "status", "pointers"),
+    [
+        ("ships.0.name", 422, ["/body/ships/0/name"]),
+        ("pier", 422, ["/path/pier"]),
+        ("days.1", 422, ["/query/days/1"]),
+        ("after", 422, ["/header/Tide-After"]),
+        ("key", 422, ["/body/key"]),
+        ("", 400, []),
+    ],
+)
+async def test_a_field_that_a_route_refuses_is_reported_with_its_place(
+    app: FastAPI, client: httpx.AsyncClient, field: str, status: int, pointers: list[str]
+) -> None:
+    @app.post("/piers/{pier}", dependencies=[Depends(idempotency_key)])
+    async def moor(
+        pier: str, days: Annotated[list[int], Query()], after: Annotated[str, Header(alias="Tide-After")] = ""
+    ) -> None:
+        raise InvalidRequestError("it does not fit", code="no-fit", fields={field: "must fit"})
+
+    problem = parse_problem(await client.post("/piers/north?days=1&days=2", headers=KEY))
+
+    assert (problem.status, problem.code, problem.detail) == (status, "no-fit", "it does not fit")
+    assert [(error.pointer, error.detail) for error in problem.errors] == [(item, "must fit") for item in pointers]
 
 
 async def test_number_of_field_errors_is_limited(client: httpx.AsyncClient) -> None:

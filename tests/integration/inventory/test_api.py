@@ -204,9 +204,9 @@ INVALID_REQUESTS: tuple[tuple[str, Any], ...] = (
 async def test_invalid_rest_request_is_rejected(inventory: InventoryHarness) -> None:
     for number, (path, body) in enumerate(INVALID_REQUESTS):
         response = await post(inventory, path, body, key=f"k{number}")
-        assert response.status_code in {400, 422}, (path, body)
+        assert response.status_code == 422, (path, body)
     for path in ("/v1/products/a%00b", "/v1/products?page_size=0", "/v1/products?page_token=!", NUL_PAGE_TOKEN_PATH):
-        assert (await inventory.http.get(path)).status_code in {400, 422}, path
+        assert (await inventory.http.get(path)).status_code == 422, path
 
 
 async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inventory: InventoryHarness) -> None:

@@ -68,7 +68,7 @@ async def test_keys_and_page_tokens_belong_to_their_caller(payment: PaymentApiCl
     token = (await payment.http.get("/v1/accounts/ada/postings?page_size=1")).json()["next_page_token"]
     path = f"/v1/accounts/ada/postings?page_token={token}"
     assert (await payment.http.get(path)).status_code == 200
-    assert parse_problem(await payment.http.get(path, headers=bearer("ada"))) == (400, "page-token-invalid")
+    assert parse_problem(await payment.http.get(path, headers=bearer("ada"))) == (422, "page-token-invalid")
 
 
 async def test_staff_cannot_refund_an_order_directly(payment: PaymentApiClients, psp: httpx.AsyncClient) -> None:

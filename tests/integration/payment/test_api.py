@@ -211,7 +211,7 @@ async def test_invalid_path_or_query_is_rejected(payment: PaymentApiClients) -> 
     with called_by("ada"):
         tokens = [encode_page_token(cursor, "postings", "ada") for cursor in ("x", "1" * 30)]
     for path in (*INVALID_PATHS, *(f"/v1/accounts/ada/postings?page_token={token}" for token in tokens)):
-        assert (await payment.http.get(path)).status_code in {400, 422}, path
+        assert (await payment.http.get(path)).status_code == 422, path
 
 
 async def test_account_name_with_control_character_is_rejected(payment: PaymentApiClients) -> None:

@@ -112,7 +112,7 @@ async def test_an_operator_resolves_a_charge_and_its_refund_follows(
         (call,) = (await admin.get("/v1/messages")).json()["messages"]
         path, reason = f"/v1/messages/{call['message_id']}/took-effect", {"justification": "a", "evidence": "b"}
         result = {"provider_reference": reference, "account_id": "ada", "amount": body["amount"]}
-        assert (await admin.post(path, json=reason | {"result": result})).status_code == 400
+        assert (await admin.post(path, json=reason | {"result": result})).status_code == 422
         refusal = (await admin.post(path, json=reason | {"result": {}})).json()["detail"]
         result = json.loads(refusal[refusal.index("{") : refusal.rindex("}") + 1]) | {"provider_reference": reference}
         assert (await admin.post(path, json=reason | {"result": result})).status_code == 200

@@ -347,7 +347,7 @@ async def test_charge_and_refund_require_an_idempotency_key(psp: httpx.AsyncClie
 
 async def test_invalid_query_is_rejected(psp: httpx.AsyncClient) -> None:
     for query in ["reference=%00", "key=%00", "page_size=0", "page_size=1001", "page_token=AA"]:
-        assert (await psp.get(f"/v1/charges?{query}")).status_code in {400, 422}, query
+        assert (await psp.get(f"/v1/charges?{query}")).status_code == 422, query
 
 
 async def test_every_route_needs_the_api_key(psp: httpx.AsyncClient, caplog: pytest.LogCaptureFixture) -> None:

@@ -11,10 +11,10 @@ import grpc
 import pytest
 from grpc.aio import AioRpcError, Metadata
 
-from dockyard.errors import DockyardError
+from dockyard.errors import DockyardError, InvalidRequestError
 from dockyard.grpc.errors import from_rpc_error
 from dockyard.http.problem_details import TITLES
-from dockyard.http.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHandlingAdvice
+from dockyard.http.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHandlingAdvice, document_error
 from order.domain import OrderStatus
 from psp.domain import DECLINES, ChargeStatus
 from tests.architecture.source_files import callee_name, modules
@@ -28,6 +28,8 @@ EDGE_MODULE_PATHS = (
     "libs/dockyard/http/limits.py",
 )
 KEBAB = re.compile(r"[a-z]+(-[a-z]+)+")
+# Replaces the name of the callee if an error is created with `fields`.
+WITH_FIELDS = "an error with fields"
 # Codes that are built with an f-string, and their possible values.
 TEMPLATES: Mapping[str, Sequence[str]] = {
     "order-{}": [f"order-{status}" for status in OrderStatus],
@@ -40,9 +42,10 @@ def raised_codes(module: ModuleType, source: ast.Module) -> Iterator[tuple[str, 
     """Yield (error code, name of the callee) for each call in a module with a statically known `code=` argument."""
     for call in ast.walk(source):
         if isinstance(call, ast.Call):
-            for keyword in call.keywords:
-                if keyword.arg == "code":
-                    yield from ((code, callee_name(call)) for code in resolve_codes(module, keyword.value))
+            keywords = {keyword.arg: keyword.value for keyword in call.keywords}
+            name = WITH_FIELDS if "fields" in keywords else callee_name(call)
+            if "code" in keywords:
+                yield from ((code, name) for code in resolve_codes(module, keywords["code"]))
 
 
 def resolve_codes(module: ModuleType, value: ast.expr) -> Sequence[str]:
@@ -120,6 +123,18 @@ def test_advice_for_a_code_matches_its_error_classes() -> None:
         if name in kinds and advice_for(kinds[name]) not in PROBLEM_TYPES[code].advice
     }
     assert mismatches == set()
+
+
+def test_a_code_that_is_raised_with_fields_is_explained_as_422() -> None:
+    codes = {code for code, name in all_raised_codes() if name == WITH_FIELDS}
+    assert "page-token-invalid" in codes
+    assert [code for code in codes if PROBLEM_TYPES[code].advice[0].status != 422] == []
+
+
+def test_a_documented_invalid_request_is_explained_with_both_statuses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(PROBLEM_TYPES, "too-long", PROBLEM_TYPES["internal"])  # Removes the code after the test.
+    document_error("too-long", "The ship is too long.", InvalidRequestError)
+    assert [advice.status for advice in PROBLEM_TYPES["too-long"].advice] == [422, 400]
 
 
 def advice_for(error_class: type[Exception]) -> ErrorHandlingAdvice:

@@ -63,12 +63,12 @@ def test_an_order_that_cannot_be_priced_is_rejected_at_once(line: OrderLine, rea
 @pytest.mark.parametrize(
     ("lines", "coordination", "message"),
     [
-        ((), "tcc", "at least one line"),
-        (tuple(OrderLine(f"sku-{n}", 1) for n in range(101)), "tcc", "at most 100 lines"),
-        ((OrderLine("lamp", 0),), "tcc", "quantity of lamp"),
-        ((OrderLine("lamp", 10_001),), "tcc", "quantity of lamp"),
-        ((LAMPS, LAMPS), "tcc", "one line only"),
-        ((OrderLine("../lamp", 1),), "tcc", "sku"),
+        ((), "tcc", "lines must have 1 to 100 items, not 0"),
+        (tuple(OrderLine(f"sku-{n}", 1) for n in range(101)), "tcc", "lines must have 1 to 100 items, not 101"),
+        ((OrderLine("lamp", 0),), "tcc", "lines.0.quantity"),
+        ((OrderLine("lamp", 10_001),), "tcc", "lines.0.quantity"),
+        ((LAMPS, LAMPS), "tcc", "lines.1.sku must not repeat lamp"),
+        ((OrderLine("../lamp", 1),), "tcc", "lines.0.sku"),
         ((LAMPS,), "unknown", "coordination must be one of"),
     ],
 )

@@ -143,14 +143,23 @@ class CallResolver:
 def _to_result(call: UnfinishedCall, result: object) -> StoredResult:
     if call.command.operation is not Operation.DO:
         if result is not None:
-            raise InvalidRequestError(f"a {call.kind} call has no result: leave it out")
+            raise _invalid_result_error(f"a {call.kind} call has no result: leave it out")
         return call.success
     codec = call.command.action.result_codec
     if result is None and codec.type is not type(None):
-        raise InvalidRequestError(f"the result is missing: give the fields of {codec.name} as a JSON object")
+        raise _invalid_result_error(f"the result is missing: give the fields of {codec.name} as a JSON object")
     if contains_nul(result):
-        raise InvalidRequestError("the result has a NUL character, which a saga cannot store")
-    return StoredResult(check_size(codec.encode(codec.from_json(result)), "the result"))
+        raise _invalid_result_error("the result has a NUL character, which a saga cannot store")
+
+    try:
+        decoded = codec.from_json(result)
+    except InvalidRequestError as error:
+        raise _invalid_result_error(error.message) from error
+    return StoredResult(check_size(codec.encode(decoded), "the result"))
+
+
+def _invalid_result_error(message: str) -> InvalidRequestError:
+    return InvalidRequestError(message, fields={"result": message})
 
 
 def resolution_router(get_context: Callable[[], FrameworkContext]) -> APIRouter:
