@@ -202,7 +202,8 @@ class System:
       other's address in `settings.peers`, because a participant asks its coordinator about expired holds. A service
       accepts commands only from the services that list it here.
     - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
-    - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`.
+    - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`. A topic or a
+      choreography may name these services too.
     - `package`: The package whose module `main` declares the service, or the module that does, such as `app.sagas`.
       Defaults to the service's name.
     - `embedded`: `true` if the service runs inside an application that you start yourself, on the port `port`.

@@ -93,6 +93,9 @@ class ServiceRegistry(Generic[S]):
         commands: The commands.
         sagas: The versions and variants of the sagas that the service coordinates.
         trackers: The choreographies that the service starts.
+        joined: The steps of choreographies with which the service has joined.
+        grpc_peers: The peers for which the service has declared a gRPC client.
+        http_peers: The peers for which the service has declared an HTTP client.
         stored_names: The names of the commands, schedules, projections and tracked choreographies.
         repositories: The read access to aggregates, by their class.
         imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
@@ -121,13 +124,15 @@ class ServiceRegistry(Generic[S]):
         self.commands: list[CommandHandler[Any, Any]] = []
         self.sagas: list[CompiledSaga] = []
         self.trackers: list[ChoreographyTracker] = []
+        self.joined: list[tuple[Choreography, ChoreographyStep]] = []
+        self.grpc_peers: set[str] = set()
+        self.http_peers: set[str] = set()
         self.stored_names: list[StoredName] = []
         self.repositories: dict[type[Aggregate], Repository[Any]] = {}
         self.imported_types: dict[str, type] = {}
         self.erasure_function: ErasureFunction | None = None
         self.max_lag_seconds: Mapping[Any, float] | None = None
         self._resources: list[Resource[Any]] = []
-        self._joined: list[tuple[Choreography, ChoreographyStep]] = []
         self._handler_names: set[str] = set()
         self._context: FrameworkContext | None = None
         self.add_resource(self.messaging.start)
@@ -229,9 +234,9 @@ class ServiceRegistry(Generic[S]):
     def add_reaction(self, reaction: Reaction) -> None:
         """Register a step of a choreography. See `Service.join`."""
         choreography, action = reaction.choreography, reaction.step.action.name
-        if (choreography, reaction.step) in self._joined:
+        if (choreography, reaction.step) in self.joined:
             raise ValueError(f"{action} has already joined the choreography {choreography.name}")
-        self._joined.append((choreography, reaction.step))
+        self.joined.append((choreography, reaction.step))
 
         def list_handlers() -> list[tuple[str, bool]]:
             return [(action, action in self.actions and self.actions[action].options.group_commit)]
@@ -261,12 +266,18 @@ class ServiceRegistry(Generic[S]):
         self.messaging.add_subscription(subscription)
         self.add_resource(lambda context: tracker.open(context, self.messaging.broker))
 
+    @property
+    def choreographies(self) -> Sequence[Choreography]:
+        """The choreographies that the service tracks or has joined."""
+        tracked = [tracker.choreography for tracker in self.trackers]
+        joined = [choreography for choreography, _ in self.joined]
+        return list(dict.fromkeys([*tracked, *joined]))
+
     def complete_choreographies(self) -> None:
         """Check that the service has joined with all of its steps, and give its trackers the coordinator's APIs."""
-        tracked = [tracker.choreography for tracker in self.trackers]
-        for choreography in (*tracked, *(choreography for choreography, _ in self._joined)):
+        for choreography in self.choreographies:
             for step in choreography.steps:
-                if step.action.participant == self.name and (choreography, step) not in self._joined:
+                if step.action.participant == self.name and (choreography, step) not in self.joined:
                     raise StartupError(f"pass {step.action} and the choreography {choreography.name} to `service.join`")
         if self.trackers and not self._has_coordinator():
             self.add_coordinator((), None)

@@ -679,10 +679,12 @@ class Service(Generic[S]):
             ValueError: For `base_url`, `http2`, `limits`, `mounts`, `transport`, a SOCKS proxy or an unknown option.
         """
         check_http_options(peer, options)
+        self.registry.http_peers.add(peer)
         return self.resource(lambda context: context.http_client(peer, **options))
 
     def grpc_client(self, peer: str) -> Resource[GrpcServiceClient]:
         """Declare a gRPC client, with retries and a circuit breaker, for a service in the settings' `peers`."""
+        self.registry.grpc_peers.add(peer)
         return self.resource(lambda context: context.grpc_client(peer))
 
     def rate_limited(

@@ -15,6 +15,7 @@ from dockyard.eventsourcing.aggregate import find_aggregates
 from dockyard_cli.check.compatibility import CheckFinding
 from dockyard_cli.check.declarations import describe_contracts, describe_topics
 from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
+from dockyard_cli.check.references import describe_references
 from dockyard_cli.check.shapes import UnresolvedAnnotationError
 from dockyard_cli.local.run_migrations import describe_error
 from dockyard_cli.system import SystemFileError
@@ -83,13 +84,18 @@ def _inspect(task: InspectionTask) -> InspectionReport:
     except Exception as error:  # noqa: BLE001  (so may its migrations)
         message = f"they cannot be applied to an empty database: {describe_error(error, task.system)}"
         problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]
+    return InspectionReport(contracts, topics, describe_references(service), problems, _check_startup(service))
+
+
+def _check_startup(service: Service[Any]) -> list[CheckFinding]:
+    """Return the first problem of a service's declarations that would stop its start."""
     try:
         service.registry.check_personal_data()
         service.registry.complete_choreographies()
         service.registry.resolve_backlogs()
     except (StartupError, TypeError) as error:
-        return InspectionReport(contracts, topics, problems, [CheckFinding(f"{task.service}: startup", str(error))])
-    return InspectionReport(contracts, topics, problems, [])
+        return [CheckFinding(f"{service.name}: startup", str(error))]
+    return []
 
 
 if __name__ == "__main__":

@@ -11,9 +11,9 @@ from typing import NamedTuple
 import msgspec
 
 from dockyard.personal_data import ERASE_ACTION_NAME
-from dockyard.saga.definition import EXTERNAL, LOCAL, WAIT
 from dockyard_cli.check.compatibility import CheckFinding
 from dockyard_cli.check.contracts import FORMAT, ServiceContracts, SystemContracts, TopicContract
+from dockyard_cli.check.references import ServiceReferences, find_broken_references
 from dockyard_cli.credentials import environ_without_token
 from dockyard_cli.system import System, SystemFileError
 
@@ -37,6 +37,7 @@ class InspectionReport(msgspec.Struct, frozen=True):
 
     contracts: ServiceContracts
     topics: dict[str, TopicContract]
+    references: ServiceReferences
     migration_problems: list[CheckFinding]
     declaration_problems: list[CheckFinding]
 
@@ -62,7 +63,8 @@ def inspect_system(system: System, database_urls: Mapping[str, str]) -> SystemIn
     contracts = SystemContracts(FORMAT, services, _merge_topics(reports))
     migrations = [problem for report in reports.values() for problem in report.migration_problems]
     declarations = [problem for report in reports.values() for problem in report.declaration_problems]
-    declarations += [*find_unknown_participants(system, contracts), *find_uncalled_erasures(contracts)]
+    references = {name: report.references for name, report in reports.items()}
+    declarations += [*find_broken_references(system, contracts, references), *find_uncalled_erasures(contracts)]
     return SystemInspection(contracts, migrations, declarations)
 
 
@@ -98,20 +100,6 @@ def _merge_topics(reports: Mapping[str, InspectionReport]) -> dict[str, TopicCon
                     f"{service} and another service declare the topic {name} differently: declare it once and import it"
                 )
     return topics
-
-
-def find_unknown_participants(system: System, contracts: SystemContracts) -> Iterator[CheckFinding]:
-    """Yield a finding for each participant whose address a coordinator would lack at startup."""
-    for name, service in contracts.services.items():
-        known = {name, *system.grpc_peers(name), *system.services[name].external_peers}
-        for saga_name, saga in service.sagas.items():
-            called = {step["participant"] for step in saga.steps} - {LOCAL, EXTERNAL, WAIT}
-            for participant in sorted(called - known):
-                yield CheckFinding(
-                    f"{name}: saga {saga_name}",
-                    f"it calls {participant}, which is not a peer of {name}",
-                    f"correct the name, or add it to the `peers` or `external_peers` of {name} in dockyard.toml",
-                )
 
 
 def find_uncalled_erasures(contracts: SystemContracts) -> Iterator[CheckFinding]:

@@ -8,6 +8,7 @@ from sqlalchemy import Column, ForeignKey, Index, Integer, MetaData, Table, Text
 
 from dockyard import Service
 from dockyard.db.schema import create_revision
+from dockyard.personal_data import ERASE_ACTION_NAME
 from dockyard_cli.check.inspect_service import check_migrations
 from dockyard_cli.system import SNAPSHOT_FILE_NAME
 from tests.conftest import DatabaseFactory
@@ -85,6 +86,78 @@ def test_declarations_that_would_stop_startup_or_miss_an_erasure_are_reported(ma
     assert code == 1 and "call `service.erasure()`" in startup["message"]
     assert misspelled["message"] == "it calls user, which is not a peer of users"
     assert uncalled["subject"] == "users: erasure"
+
+
+SHARED_CONTRACTS = """
+from dataclasses import dataclass
+from dockyard import Action, Topic
+from dockyard.choreography import Choreography
+
+@dataclass
+class Trip:
+    trip_id: str
+
+ROOM = Action("hotels", "room", request=Trip)
+SEAT = Action("hotels", "seat", request=Trip)
+CAR = Action("cars", "car", request=Trip)
+BOOKING = Choreography("booking", starter="trips", steps=[ROOM, SEAT, CAR])
+VISA = Action("trips", "visa", request=Trip)
+VISAS = Choreography("visas", starter="consulate", steps=[VISA])
+TRIPS = Topic("trips", events=[Trip], publishers=["trips", "cart"], subscribers=["cart", "mail"])
+"""
+TRIPS_MAIN = """
+from contracts import BOOKING, TRIPS, VISA, VISAS
+from dockyard import Saga, Service
+from dockyard.erasure import ErasureRequest, erase_action
+
+service = Service("trips")
+service.publishes(TRIPS)
+service.track(BOOKING)
+service.grpc_client("hotels")
+service.grpc_client("ledger")
+service.http_client("hotels")
+service.http_client("mail")
+
+@service.action(VISA)
+async def visa(tx, request): ...
+service.join(VISAS, VISA)
+
+forget = Saga("forget", input=ErasureRequest)
+forget.step(erase_action("hotels"), lambda run: run.input, pivot=True)
+service.coordinator(forget)
+"""
+HOTELS_MAIN = """
+from contracts import ROOM
+from dockyard import Service
+
+service = Service("hotels")
+
+@service.action(ROOM)
+async def room(tx, request): ...
+"""
+
+
+def test_a_name_that_refers_to_no_service_or_action_is_reported(main: Path, tmp_path: Path) -> None:
+    peers = 'peers = ["hotels"]\nexternal_peers = {mail = "https://mail.example"}'
+    (tmp_path / "dockyard.toml").write_text(f"[services.trips]\n{peers}\n[services.hotels]")
+    (tmp_path / "contracts.py").write_text(SHARED_CONTRACTS)
+    (tmp_path / "hotels.py").write_text(HOTELS_MAIN)
+    main.write_text(TRIPS_MAIN)
+
+    code, output = check(tmp_path, "--accept", "--no-database", "--json")
+
+    findings = json.loads(output)["declarations"]
+    assert code == 1 and all(finding["remedy"] for finding in findings)
+    assert [f"{finding['subject']}: {finding['message']}" for finding in findings] == [
+        "trips: gRPC client: it calls ledger, which is not one of the gRPC peers of trips",
+        "trips: HTTP client: it calls hotels, which is not one of the HTTP peers of trips",
+        f"trips: saga forget v1: it calls the action {ERASE_ACTION_NAME}, which hotels does not implement",
+        "topic trips: its publisher and subscriber cart is not a service of this system",
+        "choreography booking: its participant cars is not a service of this system",
+        "choreography booking: hotels has not joined it, so the step room never runs",
+        "choreography booking: it calls the action seat, which hotels does not implement",
+        "choreography visas: its starter consulate is not a service of this system",
+    ]
 
 
 @pytest.mark.sweep
