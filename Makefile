@@ -84,7 +84,7 @@ MINIMUM := $(VENV)/minimum
 # The environment of the stages `wheel` and `examples`, which has only the framework's wheel and its dependencies.
 EXAMPLE := $(VENV)/example
 
-SOURCES := libs services lab examples proto docs/builder tests
+SOURCES := $(wildcard libs services lab examples proto docs/builder tests)
 # The arguments with which a user selects tests.
 SELECTION = $(filter tests tests/% ./tests% $(CURDIR)/% -k%,$(subst ',,$(subst ",,$(ARGS))))
 # Another Python or platform brings new warnings, which must not fail `make test`. CI passes `WARNINGS=` to fail on them.
@@ -213,7 +213,7 @@ transcripts: $(STAMP)
 # Retake the console's screenshots in docs/images; needs Chromium.
 .PHONY: screenshots
 screenshots: $(STAMP)
-	$(BIN)/python -m tests.console.screenshots
+	$(BIN)/python -m tests.console.lab.screenshots
 
 # Build the documentation site and serve it at http://127.0.0.1:8000; DOCS_PORT selects another port.
 .PHONY: docs-serve

@@ -11,7 +11,7 @@ from lab.compare.result import ComparisonResult, CoordinationModeResult
 from lab.drill.report import DrillReport
 from lab.load.concurrency_sweep import ConcurrencySweepResult, format_level
 from lab.load.open_loop import SERVED_LATENCY_SECONDS_MAX
-from shop.checkout_steps import PARTICIPANTS
+from shop.checkout import PARTICIPANTS
 
 DOTS_PER_INCH = 130
 # The Okabe-Ito palette, which stays distinguishable for colour-blind readers and in greyscale.

@@ -20,7 +20,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from dockyard_cli.remote_deployment import http_addresses
 from dockyard_cli.system import HOST
-from lab.load.closed_loop import LoadResults, check_coordination_allowed, open_http_clients, run_closed_loop
+from lab.load.closed_loop import ALL_MODES, LoadResults, check_coordination_allowed, open_http_clients, run_closed_loop
 from lab.load.machine import read_tree_cpu_seconds
 from lab.load.order_generator import (
     LIFTED_ORDER_LIMITS,
@@ -31,8 +31,8 @@ from lab.load.order_generator import (
 )
 from lab.load.seed import seed_platform
 from lab.load.tokens import sign_tokens
-from lab.shop_audit import AuditReport, audit_databases
 from shop.coordination_modes import CoordinationMode
+from shop_cli.audit.report import AuditReport, audit_databases
 
 T = TypeVar("T")
 P_co = TypeVar("P_co", bound=PlatformEndpoints, covariant=True)
@@ -182,7 +182,7 @@ def attach_runner(home: Path, coordination: str, *, keep: bool = False) -> Itera
     """
     options = PlatformOptions.from_environ()
     if coordination == CoordinationMode.NAIVE:
-        options = options.with_settings("order", allow_naive=True)
+        options = options.with_settings("order", coordination_modes=ALL_MODES)
     with ensure_platform(home, options, keep=keep) as platform:
         runner = Runner(platform)
         host, port = runner.addresses["order"]

@@ -61,7 +61,7 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     the customers' tokens.
 
     Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
-    with code 2 if the platform was started without `--set order.allow_naive=true`.
+    with code 2 unless the order service's setting `COORDINATION_MODES` lists it.
     """
     _reject_unused_options(typer_context, sweep=sweep)
     reporter = Reporter(as_json, plot, "save_sweep_chart")

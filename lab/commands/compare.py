@@ -10,6 +10,7 @@ from dockyard_cli.local.options import PlatformOptions
 from lab.compare.comparison import Comparison
 from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
 from lab.compare.result_table import render_comparison
+from lab.load.closed_loop import ALL_MODES
 from lab.report import PlotOption, Reporter
 from lab.runner import Runner, start_runner
 
@@ -40,7 +41,9 @@ def compare(
     """
     plan = ComparisonPlan(parse_modes(coordination), orders, seed)
     reporter = Reporter(as_json, plot, "save_comparison_chart")
-    with start_runner(PlatformOptions().with_settings("order", allow_naive=True), Runner, keep=keep) as runner:
+    with start_runner(
+        PlatformOptions().with_settings("order", coordination_modes=ALL_MODES), Runner, keep=keep
+    ) as runner:
         result = uvloop.run(Comparison(plan, runner).run())
     passed = all(mode.meets_guarantees for mode in result.modes if mode.coordination in GUARANTEED_MODES)
     reporter.finish(result, lambda: render_comparison(result), passed=passed and not result.unattributed_violations)

@@ -41,8 +41,8 @@ def demo(
     deployment.
 
     Exits with code 1 if an order is lost, parked or has an unexpected outcome, or if the audit finds a violation. This
-    is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
-    was started without `--set order.allow_naive=true`.
+    is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 unless the
+    order service's setting `COORDINATION_MODES` lists it.
     """
     with attach_runner(home, coordination, keep=keep) as runner:
         result = _run_with_progress_bar(runner, orders, coordination)

@@ -14,6 +14,7 @@ from functools import partial
 from itertools import count
 from typing import Any
 
+from dockyard.testing.fault_proxy import FaultProxy, FaultProxyNetwork
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
 from lab.database import open_connection
@@ -34,7 +35,6 @@ from lab.drill.cart_client import (
 from lab.drill.cassandra_cluster import STORAGE_PORT, CassandraCluster, run_cassandra
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
-from lab.drill.fault_proxy import FaultProxy, FaultProxyNetwork
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.load.order_generator import SERVED_ZONES, build_address, format_sku
 

@@ -8,6 +8,7 @@ from dataclasses import asdict, replace
 from itertools import pairwise
 
 from dockyard.errors import UnavailableError
+from dockyard.testing.fault_proxy import FaultProxyNetwork
 from dockyard_cli.local.database_cluster import ClusterMember
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
@@ -15,7 +16,6 @@ from lab.database import open_connection
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient
-from lab.drill.fault_proxy import FaultProxyNetwork
 from lab.drill.process_failures import (
     FAILED_METRIC,
     REPLICATION_LAG_SECONDS,

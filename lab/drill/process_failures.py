@@ -10,6 +10,7 @@ from statistics import median
 from urllib.parse import urlsplit
 
 from dockyard.clock import Clock
+from dockyard.testing.fault_proxy import FaultProxyNetwork
 from dockyard_cli.credentials import with_admin_scheme
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.status import ReplicaLeaseMetrics, fetch_health
@@ -17,7 +18,6 @@ from dockyard_cli.system import HOST
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from lab.drill.failover_load_client import FailoverLoadClient, OrderTiming
-from lab.drill.fault_proxy import FaultProxyNetwork
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit
 from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
 from shop.service_names import MESSAGING_SERVICES

@@ -22,7 +22,9 @@ PREFER_WAIT_SECONDS = 20
 # How long a client retries without a successful response. A restart can take a minute on a busy machine.
 OUTAGE_SECONDS_MAX = 120.0
 RETRY_DELAY_SECONDS = 0.25
-NAIVE_NOT_ALLOWED = "naive-not-allowed"
+MODE_NOT_ALLOWED = "coordination-not-allowed"
+# The value of the order service's setting `COORDINATION_MODES` that turns on every mode, including the naive one.
+ALL_MODES = ",".join(CoordinationMode)
 TOO_MANY_FAILED_ORDERS = "too-many-failed-orders"
 SUCCESS_STATUSES = frozenset({200, 201, 202})
 # Request still in progress, rate limited, bad gateway, unavailable and gateway timeout.
@@ -186,12 +188,13 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, to
         with closing(HttpConnection(host, port)) as connection:
             await place_over_http(connection, probe, clock)
     except DockyardError as error:
-        if error.code != NAIVE_NOT_ALLOWED:
+        if error.code != MODE_NOT_ALLOWED:
             raise
         raise InvalidRequestError(
             "this platform rejects naive orders, because they lose money: "
-            "allow them with `dockyard up --set order.allow_naive=true`, or stop it and start a new one with --home",
-            code=NAIVE_NOT_ALLOWED,
+            f"allow them with `dockyard up --set order.coordination_modes={ALL_MODES}`,"
+            " or stop it and start a new one with --home",
+            code=MODE_NOT_ALLOWED,
         ) from error
 
 

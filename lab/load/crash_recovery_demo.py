@@ -17,9 +17,9 @@ from lab.load.closed_loop import LoadResults, open_http_clients, run_closed_loop
 from lab.load.grpc_client import place_over_grpc
 from lab.load.order_generator import ORDER_TIMEOUT_SECONDS, SCENARIO_SHARES, OrderFailureScenario, OrderSize
 from lab.runner import Runner
-from lab.shop_audit import AuditReport
 from shop.coordination_modes import CoordinationMode
 from shop.order.v1 import order_pb2_grpc
+from shop_cli.audit.report import AuditReport
 from shop_cli.audit.transaction_index import GuaranteeViolation
 from shop_cli.order_dispatch import ship_order
 

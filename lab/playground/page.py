@@ -18,6 +18,7 @@ from dockyard_cli import (
     request_json,
 )
 from lab.card_statement import read_card_statement
+from lab.load.closed_loop import ALL_MODES, MODE_NOT_ALLOWED
 from lab.load.order_generator import build_address
 from lab.playground import scenarios
 from lab.playground.load import LOAD_JOB, SAMPLE_RATE, AdjustableLoad
@@ -123,7 +124,7 @@ def _place_order(platform: PlatformEndpoints, form: OrderForm, mode: str) -> str
     try:
         return str(request_json(platform.urls["order"], "POST", "/v1/orders", json=body, headers=headers)["order_id"])
     except ApiResponseError as error:
-        if error.code != "naive-not-allowed":
+        if error.code != MODE_NOT_ALLOWED:
             raise
         return ""
     except UnavailableError:
@@ -133,8 +134,8 @@ def _place_order(platform: PlatformEndpoints, form: OrderForm, mode: str) -> str
 @router.post("/allow-naive")
 async def allow_naive(page: ConsoleRequest) -> Response:
     if page.console.local is None:
-        raise InvalidRequestError("in a deployment, set DOCKYARD_ORDER_ALLOW_NAIVE=true on the order service")
-    await page.console.run_cli_command("up", "--detach", "--set", "order.allow_naive=true")
+        raise InvalidRequestError("in a deployment, add naive to DOCKYARD_ORDER_COORDINATION_MODES")
+    await page.console.run_cli_command("up", "--detach", "--set", f"order.coordination_modes={ALL_MODES}")
     return page.console.redirect(page.console.url(PATH))
 
 

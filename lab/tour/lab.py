@@ -12,6 +12,7 @@ from dockyard_cli import PlatformEndpoints
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from lab.drill.registry import DRILLS
+from lab.load.closed_loop import ALL_MODES
 from lab.runner import without_safeguards
 from lab.tour.audience import Audience
 from lab.tour.client import EXPERIMENT_TIMEOUT_SECONDS, ShopClient, open_shop
@@ -35,7 +36,7 @@ PLATFORMS = {
     CONTROL: PlatformOptions(
         entry_points=without_safeguards({"order": "concurrency-limit,rate-limit,outbox", "payment": "breaker"})
     )
-    .with_settings("order", allow_naive=True)
+    .with_settings("order", coordination_modes=ALL_MODES)
     .with_settings("cart", merge="last-write-wins"),
 }
 

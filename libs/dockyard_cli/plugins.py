@@ -47,6 +47,8 @@ class Plugin:
         playground: Names a `Playground`, the system's own page of the web console.
         format_object: Names a function that receives each JSON object in a stored event, and returns what to show for
             it: the object itself, or a text such as "49.99 EUR".
+        participant_guide: The path of the system's own guide to adding a participant. `dockyard new service` points to
+            it instead of printing a step.
         database_cluster: Names a subclass of `dockyard_cli.local.database_cluster.DatabaseCluster`, which runs the
             servers of `dockyard up --ha`. That interface is not public, and may change.
     """
@@ -59,6 +61,7 @@ class Plugin:
     playground: str = ""
     database_cluster: str = ""
     format_object: str = ""
+    participant_guide: str = ""
 
     def to_display(self, value: Any) -> Any:
         """Return a JSON value with `format_object` applied to each object in it."""

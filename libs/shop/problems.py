@@ -1,4 +1,4 @@
-"""The error codes of the shop's services. Each service explains all of them at `/problems`."""
+"""The error codes of the shop's checkout and its services. Each service explains them at `/problems`."""
 
 from dockyard import (
     ConflictError,
@@ -16,20 +16,13 @@ USE_OTHER_CARD = (402, "Nothing was charged. Use another card, with a new Idempo
 FIX_CARD = (422, "Correct the card token, then send the request again.")
 
 # Orders
-document_error(
-    "abandoned",
-    "The order's checkout stopped without completing or being compensated, and will not resume.",
-    ConflictError,
-)
 document_error("already-rejected", "The order was rejected, so there is nothing to cancel.", ConflictError)
 document_error("already-shipped", "The order has shipped and can no longer be cancelled.", ConflictError)
 document_error("cancel-requested", "The customer cancelled the order before it was confirmed.", RejectedError)
-document_error("checkout-timed-out", "The checkout did not finish in time and was aborted.", RejectedError)
+document_error("coordination-not-allowed", "New orders may not use this coordination mode.", InvalidRequestError)
 document_error("erasure-in-progress", "The customer's data is being erased. Order again afterwards.", ConflictError)
 document_error("invalid-subject", "The token's subject cannot be used as a customer id.", PermissionDeniedError)
 document_error("mixed-currencies", "The order's products are priced in more than one currency.", RejectedError)
-document_error("twophase-not-allowed", "The two-phase mode can lock products and is disabled.", InvalidRequestError)
-document_error("naive-not-allowed", "The naive coordination mode can lose money and is disabled.", InvalidRequestError)
 document_error("order-cancelled", "The order is cancelled.", ConflictError, RejectedError)
 document_error("order-confirmed", "The order is confirmed.", ConflictError, RejectedError)
 document_error("order-pending", "The order is still pending.", ConflictError, RejectedError)
@@ -41,15 +34,6 @@ document_error(
 document_error("too-many-unfinished-orders", "The customer has too many orders that have not ended.", OverloadedError)
 document_error("too-many-streams", "The user or the replica has too many open event streams.", OverloadedError)
 document_error("total-too-large", "The order's total exceeds the limit for one charge.", RejectedError)
-
-# Carts
-document_error("cart-changed", "The cart is not at the version that the customer confirmed.", ConflictError)
-document_error("cart-empty", "The cart has no items to order.", ConflictError)
-document_error("cart-incomplete", "The cart has edits whose predecessors have not arrived.", ConflictError)
-document_error("cart-ordered", "An order has been placed from this cart. Use a new cart.", ConflictError)
-document_error("cart-too-large", "The cart would have too many products, devices or stored edits.", ConflictError)
-document_error("edit-conflict", "The device has sent a different edit with the same counter.", ConflictError)
-document_error("too-many-carts", "The customer has too many carts that have not expired.", ConflictError)
 
 # Direct calls of inventory, payment and shipping
 document_error("idempotency-key-expired", "The key was used long ago. For a new request, use a new key.", ConflictError)

@@ -1,6 +1,6 @@
 """The names of the shop's services, grouped by role. `dockyard.toml` has their ports and peers."""
 
-from shop.checkout_steps import PARTICIPANTS
+from shop.checkout import PARTICIPANTS
 
 __all__ = ["CHECKOUT_SERVICES", "MESSAGING_SERVICES", "PARTICIPANTS", "SERVICE_NAMES"]
 

@@ -38,7 +38,7 @@ def erase(
     url: OrderUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Erase a customer's addresses, account name and carts. This cannot be undone.
+    """Erase a customer's personal data in all services. This cannot be undone.
 
     The erasure waits until the customer's orders are shipped, rejected or cancelled. They cannot order meanwhile.
     """

@@ -17,22 +17,11 @@ from dockyard_cli import (
     print_text,
     transaction_link,
 )
-from shop.coordination_modes import CoordinationMode
+from shop.coordination_modes import MODE_DESCRIPTIONS
 from shop_cli.options import SignedInClient, format_money
 
 Json = Mapping[str, Any]
 
-MODE_DESCRIPTIONS: Mapping[str, str] = {
-    CoordinationMode.ORCHESTRATED: "Orchestrated saga: the order service calls each service in turn, and each step"
-    " takes effect at once. After a rejection, the earlier steps are compensated: a charge is refunded.",
-    CoordinationMode.CHOREOGRAPHED: "Choreographed saga: there is no coordinator, and each service reacts to the event"
-    " of the one before. Each step takes effect at once. After a rejection, events trigger the compensations.",
-    CoordinationMode.TCC: "Try-confirm-cancel (TCC): all services first place a hold, in parallel. Only if all succeed"
-    " are the holds confirmed. Otherwise they are cancelled, and the card is not charged.",
-    CoordinationMode.TWO_PHASE: "Two-phase commit: each database prepares a transaction and keeps its rows locked."
-    " Then all commit, or all roll back.",
-    CoordinationMode.NAIVE: "Naive: the order service calls each service in turn, with no log and no compensation.",
-}
 ACTIVE_STATES = ("running", "compensating")
 # Entries of these kinds stand for records that could not be read, so they have no time.
 PLACEHOLDER_KINDS = ("unavailable", "purged")

@@ -19,6 +19,7 @@ plugin = Plugin(
     seed="shop_cli.seed:load_sample_data",
     next_steps="shop_cli.seed:next_steps",
     format_object="shop.money:format_if_money",
+    participant_guide="docs/how-to/add-a-checkout-participant.md",
     secrets=[
         "shop_cli.keys:generate_card_keys",
         "shop_cli.keys:generate_psp_key",

@@ -15,8 +15,8 @@ from cart.store import CartKey, CartStore, Consistency
 from dockyard import InDoubtError, ServiceContext, StartupError, Transaction, UnavailableError
 from dockyard.db import PurgeTask
 from dockyard.resilience import RateLimitPolicy
+from shop.cart.erasures import ERASURES, CartErasureRequested, CartsErased
 from shop.customers import current_customer_id
-from shop.topics import ERASURES, CartErasureRequested, CartsErased
 
 
 @service.resource

@@ -1,5 +1,6 @@
 """The entry point of the cart service, which adds its APIs."""
 
+import cart.problems  # noqa: F401  (imported to register)
 from cart.api import router
 from cart.grpc import CartServicer
 from cart.service import service

@@ -3,19 +3,16 @@
 from dockyard import Transaction
 from inventory.service import service
 from shop.actions import DEDUCT_STOCK
-from shop.checkout_events import get_checkout, to_timestamp
-from shop.checkout_steps import CHOREOGRAPHED_CHECKOUT
-from shop.events.v1 import events_pb2 as events
-from shop.inventory.v1.inventory_pb2 import DeductStock, StockDeducted
+from shop.choreography import CHOREOGRAPHED_CHECKOUT, ForwardEvent, StockDeducted
 
 
-def _stock_deducted(tx: Transaction, event: events.OrderPlaced, result: StockDeducted) -> events.StockDeducted:
-    return events.StockDeducted(checkout=get_checkout(event), at=to_timestamp(tx.now))
+def _stock_deducted(tx: Transaction, event: ForwardEvent, result: object) -> StockDeducted:
+    return StockDeducted(event.checkout)
 
 
 service.join(
     CHOREOGRAPHED_CHECKOUT,
     DEDUCT_STOCK,
-    request=lambda event: DeductStock(lines=event.lines),
+    request=lambda event: event.checkout.stock_request(),
     completed=_stock_deducted,
 )

@@ -8,28 +8,27 @@ See event sourcing in docs/patterns/event-sourcing.md.
 """
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from enum import StrEnum
-from typing import Annotated, Any, get_args
+from typing import Any, get_args
 
 import msgspec
 
-from dockyard import Aggregate, ConflictError, Personal, RejectedError, event
+from dockyard import Aggregate, ConflictError, RejectedError, event
+from shop.coordination_modes import CoordinationMode
 from shop.fields import CUSTOMER_ID, check_lines, invalid_field_error
 from shop.money import MINOR_UNITS_MAX, Money
+from shop.orders import Address, ErasableAddress, OrderLine
 
 ORDER_ID_PREFIX = "ord"
 LINES_MAX = 100  # Bounds the rows that one order creates in each service.
 QUANTITY_MAX = 10_000  # With MINOR_UNITS_MAX, keeps a total within 64 bits.
-ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE = "orchestrated", "choreographed", "tcc", "twophase", "naive"
-COORDINATIONS = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE)
+ORCHESTRATED = CoordinationMode.ORCHESTRATED.value
+COORDINATIONS = tuple(mode.value for mode in CoordinationMode)
 UNKNOWN_PRODUCT = "unknown-product"
 MIXED_CURRENCIES = "mixed-currencies"
 TOTAL_TOO_LARGE = "total-too-large"
 CANCEL_REQUESTED = "cancel-requested"
-# A checkout without a coordinator counts as abandoned after this long without progress. By then, all calls of a naive
-# checkout have completed or timed out.
-ABANDONED_AFTER_SECONDS = 60.0
 
 
 class OrderStatus(StrEnum):
@@ -40,29 +39,12 @@ class OrderStatus(StrEnum):
     CANCELLED = "cancelled"
 
 
-class OrderLine(msgspec.Struct, frozen=True):
-    sku: str
-    quantity: int
-
-
 class PricedLine(msgspec.Struct, frozen=True):
     """An order line with the unit price at the time of ordering, which is None for an unknown product."""
 
     sku: str
     quantity: int
     unit_price: Money | None
-
-
-class Address(msgspec.Struct, frozen=True):
-    name: str
-    street: str
-    city: str
-    postcode: str
-    zone: str
-
-
-# The address next to a `customer_id`. It is None once the customer has been erased.
-ErasableAddress = Annotated[Address | None, Personal(subject="customer_id")]
 
 
 class PaymentConfirmation(msgspec.Struct, frozen=True):
@@ -234,10 +216,18 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
         minor_units = sum(line.unit_price.minor_units * line.quantity for line in lines if line.unit_price)
         rejection = _find_pricing_error(lines, currencies, minor_units)
         amount = Money(0 if rejection else minor_units, currencies[0] if currencies else "EUR")
-        order = cls(order_id)
-        order.record(
-            OrderPlaced(order_id, request.customer_id, lines, amount, request.ship_to, request.coordination, at)
+
+        placed = OrderPlaced(
+            order_id=order_id,
+            customer_id=request.customer_id,
+            lines=lines,
+            total=amount,
+            ship_to=request.ship_to,
+            coordination=request.coordination,
+            at=at,
         )
+        order = cls(order_id)
+        order.record(placed)
         if rejection:
             order.record(OrderRejected(*rejection, at))
         return order
@@ -313,11 +303,8 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
         """Record the customer's request to cancel, and return False if it was already requested or done.
 
         Raises:
-            ConflictError: If the order is shipped or rejected, or its naive checkout is abandoned.
+            ConflictError: If the order is shipped or rejected.
         """
-        is_idle = at - self.updated_at > timedelta(seconds=ABANDONED_AFTER_SECONDS)
-        if self.coordination == NAIVE and not self.is_decided and is_idle:
-            raise ConflictError("this naive checkout was abandoned and cannot be cancelled", code="abandoned")
         if self.status is OrderStatus.CANCELLED or self.cancel_requested:
             return False
         if self.status is OrderStatus.SHIPPED:

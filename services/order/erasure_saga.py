@@ -9,11 +9,10 @@ from datetime import timedelta
 
 from sqlalchemy import update
 
-from dockyard import Action, RejectedError, Saga, SagaRun, Transaction
+from dockyard import Action, Saga, SagaRun, Transaction
 from dockyard.erasure import ErasureRequest, erase_action
 from order.models import CustomerRow, Erasure
-from shop.checkout_steps import PARTICIPANTS
-from shop.topics import ERASURES, CartErasureRequested
+from shop.checkout import PARTICIPANTS
 
 ERASURE_ID_PREFIX = "era"
 WAIT_TIMEOUT = timedelta(days=30)
@@ -32,11 +31,6 @@ class ErasureInput:
 class EndedOrders:
     order_ids: tuple[str, ...]
     has_more: bool
-
-
-@dataclass(frozen=True)
-class CartOutcome:
-    is_erased: bool
 
 
 AWAIT_ORDERS = Action(
@@ -63,18 +57,8 @@ for _name in _SERVICES[:-2]:
     ERASURE.step(erase_action(_name), _build_request, name=f"erase-again-in-{_name}")
 
 
-@ERASURE.local()
-async def request_cart_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
-    tx.publish(ERASURES, CartErasureRequested(run.input.customer_id), key=run.id)
-
-
-CARTS = ERASURE.wait("erase-carts", signal=CartOutcome, timeout=WAIT_TIMEOUT, default=CartOutcome(is_erased=False))
-
-
 async def record_progress(tx: Transaction, run: SagaRun[ErasureInput]) -> tuple[str, ErasureInput] | None:
     """Let the customer order again, or return the id and input of the saga for their next orders."""
-    if not run[CARTS].is_erased:
-        raise RejectedError("the cart service did not respond; close this saga, and request the erasure again")
     erasure, ended = await tx.session.get_one(Erasure, run.input.erasure_id), run[ENDED_ORDERS]
     if ended.has_more:
         erasure.saga_id = tx.new_id(ERASURE_ID_PREFIX)

@@ -35,8 +35,7 @@ class OrderIn(RequestBody):
     ship_to: AddressIn = Field(description="The delivery address.")
     coordination: Coordination = Field(
         default=ORCHESTRATED,
-        description="The protocol that coordinates the checkout. By default, `naive` is disabled, and"
-        " `twophase` is allowed only in development.",
+        description="The protocol that coordinates the checkout. By default, production allows only `orchestrated`.",
     )
 
 

@@ -1,12 +1,16 @@
 """The order service's settings, its `Service` and the repository of orders."""
 
+import re
 from pathlib import Path
+from typing import Annotated
 
-from pydantic import Field
+from pydantic import Field, field_validator
+from pydantic_settings import NoDecode
 
 from dockyard import Service, ServiceSettings
 from order.domain import QUANTITY_MAX, Order
 from order.models import Base
+from shop.coordination_modes import DEVELOPMENT_MODES, PRODUCTION_MODES, CoordinationMode
 from shop.envelope_encryption import KEY_PATTERN
 from shop.request_limits import APP_OPTIONS, JSON_LIMITS
 
@@ -89,18 +93,25 @@ class OrderSettings(ServiceSettings):
         le=10_000,
         description="Maximum number of open streams of order events per user and replica.",
     )
-    allow_two_phase: bool | None = Field(
+    coordination_modes: Annotated[frozenset[CoordinationMode] | None, NoDecode] = Field(
         default=None,
-        description="Accept orders in `twophase` mode, with which a customer's slow card locks the order's products for"
-        " other customers. If unset, they are accepted only in development, that is with `AUTH_DEVELOPMENT_KEY`.",
-    )
-    allow_naive: bool = Field(
-        default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."
+        min_length=1,
+        description="The modes that new orders may use, separated by commas. Stored orders keep their mode. If unset,"
+        " only `orchestrated` is allowed. In development, that is with `AUTH_DEVELOPMENT_KEY`, so is every other mode"
+        " that keeps the guarantees.",
     )
 
+    @field_validator("coordination_modes", mode="before")
+    @classmethod
+    def _split_modes(cls, value: object) -> object:
+        """Accept `a,b`, and the JSON list that `dockyard.toml` produces."""
+        return re.findall(r'[^\s,"\[\]]+', value) if isinstance(value, str) else value
+
     @property
-    def is_two_phase_allowed(self) -> bool:
-        return bool(self.auth_development_key) if self.allow_two_phase is None else self.allow_two_phase
+    def allowed_modes(self) -> frozenset[CoordinationMode]:
+        """The modes that new orders may use."""
+        default = DEVELOPMENT_MODES if self.auth_development_key else PRODUCTION_MODES
+        return self.coordination_modes or default
 
 
 service = Service(

@@ -1,6 +1,6 @@
-"""The entry point of the shipping service, which adds its APIs and its choreographed step."""
+"""The entry point of the shipping service: carriers, their capacity and shipments."""
 
-from shipping import choreography  # noqa: F401  (imported to register)
+import shipping.choreography  # noqa: F401  (imported to register)
 from shipping.api import router
 from shipping.grpc import ShippingServicer
 from shipping.service import service

@@ -30,7 +30,7 @@ VIOLATIONS = {
         ("dockyard_cli.injected", "psp.main"),
     ],
     "nothing-imports-lab": [
-        (f"{package}.injected", "lab.load") for package in ("dockyard.saga", "dockyard_cli", "shop_cli", *SERVICES)
+        (f"{package}.injected", "lab") for package in ("dockyard.saga", "dockyard_cli", "shop_cli", *SERVICES)
     ],
     "public-api-only": [
         ("psp.injected", "dockyard.saga.driver"),
@@ -77,8 +77,7 @@ def reports(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     copy = tmp_path_factory.mktemp("source")
     for root in ("libs", "services"):
         shutil.copytree(ROOT / root, copy, ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
-    for package in ("examples", "lab"):
-        shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copytree(ROOT / "examples", copy / "examples", ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "pyproject.toml", copy)
     for violations in VIOLATIONS.values():
         for importer, imported in violations:
@@ -129,7 +128,6 @@ def test_import_linter_sees_every_module() -> None:
     sources = [path for root in ("libs", "services") for path in (ROOT / root).rglob("*.py")]
     packages = {path.relative_to(ROOT).parts[1] for path in sources}
     assert packages <= set(CONFIGURATION["session_options"]["root_packages"])
-    sources += (ROOT / "lab").rglob("*.py")
     # Alembic loads its scripts by path.
     directories = {path.parent for path in sources if not {"migrations", "alembic_env"} & set(path.parts)}
     assert [directory for directory in directories if not (directory / "__init__.py").is_file()] == []

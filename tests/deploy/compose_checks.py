@@ -20,7 +20,6 @@ from packaging.utils import canonicalize_name
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
-from lab.tour.registry import SCENARIOS
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
 from tests.architecture.test_repo_hygiene import pinned_versions
 from tests.deploy.compose_helpers import (
@@ -34,7 +33,7 @@ from tests.deploy.compose_helpers import (
     find_failures,
     repeat_in_background,
 )
-from tests.deploy.console_visit import sign_in, use_playground, wait_for_replicas, wait_for_text
+from tests.deploy.console_visit import sign_in, use_playground, wait_for_replicas
 from tests.e2e.platform_client import SERVED_ADDRESS
 from tests.e2e.test_readme import quick_start_commands
 from tests.support.shop_system import SERVICES
@@ -109,20 +108,6 @@ def test_the_console_shows_every_replica_and_has_a_playground(docker: DockerCli,
             assert 'href="http://127.0.0.1:8286/trace/' in trace.text
             project.compose("up", "--detach", "--no-build", "--no-deps", "--scale", "order=2", "order")
             wait_for_replicas(console, Counter([*SERVICE_NAMES, "order"]))
-
-
-def test_the_scenarios_pass_and_leave_a_clean_audit(docker: DockerCli) -> None:
-    with compose_project(docker, "dockyard-scenarios", (82, 92)) as project:
-        verdicts = project.run_cli("tour", *SCENARIOS)["stops"]
-        # The CLI's container cannot stop Redis.
-        expected = dict.fromkeys(SCENARIOS, "passed") | {"outbox": "skipped", "tracing": "skipped"}
-        assert {item["stop"]: item["verdict"] for item in verdicts} == expected
-        with sign_in(project.compose("run", "--rm", "-T", "dockyard", "console", "link")) as console:
-            console.post("/playground/scenarios", data={"name": "crash-recovery"}).raise_for_status()
-            wait_for_text(console, "/playground", "takeovers in the saga log")
-            assert " expected " not in console.get("/playground").text
-            wait_for_text(console, "/", "All services are healthy.")
-        assert project.run_cli("audit", "--settle-seconds", "60")["violations"] == 0
 
 
 def test_a_token_from_the_tools_container_is_accepted(docker: DockerCli) -> None:

@@ -56,6 +56,7 @@ def test_service_image_has_only_the_services_and_the_framework() -> None:
 
 
 def test_tools_image_has_the_commands_of_the_framework_the_shop_and_the_lab() -> None:
-    needed = {"dockyard.toml", "libs/dockyard_cli/__main__.py", "libs/shop_cli/plugin.py", "lab/plugin.py"}
+    needed = {"dockyard.toml", "libs/dockyard_cli/__main__.py", "libs/shop_cli/plugin.py"}
+    needed |= {str(path.relative_to(ROOT)) for path in ROOT.glob("lab/plugin.py")}
 
     assert needed <= list_image("tools")

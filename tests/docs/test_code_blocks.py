@@ -27,6 +27,11 @@ TESTED_BLOCKS = {
     ("docs/carts.md", "text"): "tests/e2e/test_readme.py",
     ("docs/data-retention.md", "sql"): "tests/integration/erasure/test_erasure.py",
     ("docs/deployment.md", "json"): "tests/docs/test_examples.py",
+    ("docs/how-to/add-a-checkout-participant.md", "diff"): "tests/template/guides.py",
+    ("docs/how-to/add-a-checkout-participant.md", "python"): "tests/template/guides.py",
+    ("docs/how-to/add-a-field-to-an-order.md", "diff"): "tests/template/guides.py",
+    ("docs/how-to/use-the-shop-as-a-template.md", "diff"): "tests/template/guides.py",
+    ("docs/how-to/use-the-shop-as-a-template.md", "python"): "tests/template/guides.py",
     ("docs/how-to/add-a-service.md", "text"): "tests/examples/generator_checks.py",
     ("docs/how-to/develop-and-debug.md", "json"): "tests/integration/local/test_dev.py",
     ("docs/how-to/releases.md", "text"): "tests/examples/test_how_to_guides.py",
@@ -67,12 +72,14 @@ def find_problems(block: CodeBlock) -> list[str]:
     excerpt = EXCERPT.fullmatch(block.code)
     if block.language == "sh":
         return list(shell_problems(block.code))
+    if (block.page, block.language) in TESTED_BLOCKS:
+        return []
     if excerpt and (ROOT / excerpt["path"]).is_file():
         return [] if is_excerpt(excerpt["code"], excerpt["path"]) else [f"this is not an excerpt of {excerpt['path']}"]
     # `make docs` draws the diagrams.
     is_run = excerpt is not None and (block.page, excerpt["path"]) == RUN_EXAMPLE
     is_run |= block.page.startswith(CHAPTERS) and block.language == "text"
-    if is_run or block.language == "mermaid" or (block.page, block.language) in TESTED_BLOCKS:
+    if is_run or block.language == "mermaid":
         return []
     return ["nothing checks this block: make it a copy or an excerpt, or test it and add it to TESTED_BLOCKS"]
 

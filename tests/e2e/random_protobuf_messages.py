@@ -14,7 +14,7 @@ ABSENT_PROBABILITY, EXTREME_PROBABILITY = 0.04, 0.08
 VALID_VALUES = {
     "zone": "DE",
     "currency": "EUR",
-    "coordination": "tcc",
+    "coordination": "orchestrated",
     "after": "12",
     "page_token": "b3JkXzE",
     "state": "parked",

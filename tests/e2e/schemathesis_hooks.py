@@ -15,7 +15,7 @@ from schemathesis.specs.openapi.checks import positive_data_acceptance
 # Problem codes that depend on the server's state, and the state that each depends on.
 STATE_DEPENDENT_CODES: Mapping[str, str] = {
     "idempotency-key-reused": "the idempotency keys used so far",
-    "naive-not-allowed": "whether naive checkouts are enabled",
+    "coordination-not-allowed": "the modes that are turned on",
     "page-token-invalid": "the page tokens issued so far",
     "position-invalid": "the positions returned by writes",
     "unknown-card": "the known card tokens",

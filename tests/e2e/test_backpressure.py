@@ -9,8 +9,8 @@ import pytest
 from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
-from lab.shop_audit import audit_databases
 from order.limits.backpressure import MAX_STALL_SECONDS
+from shop_cli.audit.report import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient

@@ -9,7 +9,7 @@ import asyncpg
 import pytest
 
 from dockyard_cli.local.platform import LocalPlatform
-from tests.e2e.test_demo import dockyard
+from tests.e2e.command_line import dockyard
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 

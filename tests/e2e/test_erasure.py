@@ -20,26 +20,29 @@ from dockyard.testing import RunningSystem
 from dockyard_cli import EXIT_PENDING
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED
+from order.domain import COORDINATIONS, ORCHESTRATED
 from order.erasure_saga import ERASURE
-from shop.events.v1.events_pb2 import CheckoutAborted
 from shop.order.v1 import erasure_pb2, erasure_pb2_grpc
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.conftest import PlatformFactory
+from tests.e2e.command_line import dockyard
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient
-from tests.e2e.test_demo import dockyard
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.support.checkout_event_helpers import make_event
 from tests.support.event_delivery import insert_into_outbox
 from tests.support.running_service import rows
+from tests.support.shop_parts import ALL_MODES, CHOREOGRAPHED, HAS_CART, remaining
 from tests.support.shop_system import SHOP
+from tests.support.shop_topics import get_choreography
 from tests.support.stored_text import keys_with, tables_with
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("erasure")
 
+# The mode that spreads the address furthest.
+WIDEST_MODE = remaining(CHOREOGRAPHED, ORCHESTRATED)[0]
 OPERATOR_REASON: dict[str, Any] = {"justification": "a test", "evidence": "the order has no shipment"}
 
 
@@ -70,8 +73,9 @@ class Customer:
 
     def open_account_and_cart(self) -> None:
         self.shop.post("payment", "/v1/accounts", {"account_id": self.id, "name": self.marker}).raise_for_status()
-        edits = {"edits": [{"device": self.marker, "seen": {}, "sku": "lamp", "quantity": 1}]}
-        self.shop.post("cart", "/v1/carts/home/edits", edits, **self.shop.user(self.id)).raise_for_status()
+        if HAS_CART:
+            edits = {"edits": [{"device": self.marker, "seen": {}, "sku": "lamp", "quantity": 1}]}
+            self.shop.post("cart", "/v1/carts/home/edits", edits, **self.shop.user(self.id)).raise_for_status()
 
     def erase(self, wait: int = 0) -> dict[str, Any]:
         headers = self.shop.user(self.id) | {"Prefer": f"wait={wait}"}
@@ -100,7 +104,7 @@ def platform(start_platform: PlatformFactory, spans: LocalTraceCollector) -> Ite
     for name in SERVICE_NAMES:
         settings: dict[str, Any] = {"recovery_min_age_seconds": 1, "recovery_interval_seconds": 1}
         options = options.with_settings(name, log_level="DEBUG", shutdown_delay_seconds=0, **settings)
-    with start_platform(options.with_settings("order", allow_naive=True)) as platform:
+    with start_platform(options.with_settings("order", coordination_modes=ALL_MODES)) as platform:
         yield platform
 
 
@@ -134,7 +138,8 @@ def skip_dead_letter(system: RunningSystem, order_id: str) -> None:
 async def publish_abort(platform: LocalPlatform, order_id: str) -> None:
     connection = await asyncpg.connect(platform.database_urls["order"])
     try:
-        await insert_into_outbox(connection, make_event(CheckoutAborted(order_id=order_id, code="aborted-by-operator")))
+        aborted = get_choreography().aborted(code="aborted-by-operator", message="")
+        await insert_into_outbox(connection, make_event(order_id, aborted))
     finally:
         await connection.close()
 
@@ -168,6 +173,7 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     return str(closed)
 
 
+@pytest.mark.needs(CHOREOGRAPHED)
 def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     shop: PlatformClient, system: RunningSystem, spans: LocalTraceCollector
 ) -> None:
@@ -186,7 +192,7 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
         "order.order_view",
         "shipping.shipments",
         "payment.accounts",
-        "cart.carts",
+        *(["cart.carts"] if HAS_CART else []),
     }
     assert ada.places() >= tables | {"shipping.dockyard.jobs"}
 
@@ -230,7 +236,7 @@ def test_staff_and_grpc_clients_can_erase_and_repeat_it(shop: PlatformClient) ->
     assert dockyard(shop.platform, "customer", "erasure", erasure_id).returncode == 0
     assert ada.places() == set()
 
-    ada.ship(ada.place(CHOREOGRAPHED)["order_id"])
+    ada.ship(ada.place(WIDEST_MODE)["order_id"])
     repeated = dockyard(shop.platform, "customer", "erase", ada.id)
     assert (repeated.returncode, erasure_id in repeated.stdout, ada.places()) == (0, False, set())
 
@@ -259,7 +265,7 @@ CRASHES = [
     *(("order", f"saga.{when}-{event}") for event in SAGA_EVENTS for when in ("before", "after")),
     *((name, point) for name in ("order", *PARTICIPANTS) for point in erasure_failpoints(name)),
     *(("cart", f"consumer.{when}-commit:cart-erasures") for when in ("before", "after")),
-    *(("order", f"consumer.{when}-commit:order-erasures") for when in ("before", "after")),
+    *(("order", f"consumer.{when}-commit:order-erasures") for when in ("before", "after") if HAS_CART),
 ]
 
 
@@ -270,7 +276,7 @@ def test_an_erasure_completes_after_a_crash(
 ) -> None:
     ada, grace = Customer(shop), Customer(shop)
     ada.open_account_and_cart()
-    ada.ship(ada.place(CHOREOGRAPHED)["order_id"])
+    ada.ship(ada.place(WIDEST_MODE)["order_id"])
     order_id = ada.place(ORCHESTRATED)["order_id"]
     ada.cancel(order_id)
     kept = grace.place(ORCHESTRATED)

@@ -1,5 +1,6 @@
 """Tests that the shop's REST and gRPC APIs name the whole path of a field that their own code refuses."""
 
+from importlib import import_module
 from typing import Any
 
 import grpc
@@ -8,11 +9,6 @@ from google.protobuf import json_format, message_factory
 from google.rpc import error_details_pb2, status_pb2
 
 from dockyard.grpc.errors import STATUS_DETAILS_KEY
-from shop.cart.v1 import cart_pb2
-from shop.inventory.v1 import inventory_pb2
-from shop.order.v1 import order_pb2
-from shop.payment.v1 import payment_pb2
-from shop.shipping.v1 import shipping_pb2
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -28,13 +24,10 @@ CHARGE = {"reference": "a", "amount_minor": 1, "currency": "EUR", "card_token": 
 NO_ZONE = {**SERVED_ADDRESS, "zone": ""}
 KEY, TRANSACTION = {"idempotency_key": "invalid"}, {"transaction_id": "invalid"}
 
-GRPC_SERVICES = {
-    "cart": cart_pb2.DESCRIPTOR.services_by_name["CartService"],
-    "inventory": inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"],
-    "order": order_pb2.DESCRIPTOR.services_by_name["OrderService"],
-    "payment": payment_pb2.DESCRIPTOR.services_by_name["PaymentService"],
-    "shipping": shipping_pb2.DESCRIPTOR.services_by_name["ShippingService"],
-}
+
+def find_method(service: str, name: str) -> Any:
+    stubs = import_module(f"shop.{service}.v1.{service}_pb2")
+    return stubs.DESCRIPTOR.services_by_name[f"{service.title()}Service"].methods_by_name[name]
 
 
 @pytest.mark.parametrize(
@@ -88,12 +81,12 @@ def test_rest_responds_with_422_and_a_pointer(
 async def test_grpc_names_the_whole_path(
     shop: PlatformClient, service: str, method_name: str, fields: dict[str, Any], path: str
 ) -> None:
-    method = GRPC_SERVICES[service].methods_by_name[method_name]
+    method = find_method(service, method_name)
     request = json_format.ParseDict(fields, message_factory.GetMessageClass(method.input_type)())
     metadata = tuple(full_access_headers(shop.platform, service).items())
 
     async with grpc.aio.insecure_channel(shop.platform.services[service].grpc_address) as channel:
-        call: Any = channel.unary_unary(f"/{GRPC_SERVICES[service].full_name}/{method_name}")
+        call: Any = channel.unary_unary(f"/{method.containing_service.full_name}/{method_name}")
         with pytest.raises(grpc.aio.AioRpcError) as raised:
             await call(request.SerializeToString(), metadata=metadata, timeout=WAIT_TIMEOUT_SECONDS)
 

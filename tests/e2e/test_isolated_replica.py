@@ -8,11 +8,11 @@ import pytest
 
 from dockyard.clock import SystemClock
 from dockyard.saga.isolation_detector import CHECK_INTERVAL_SECONDS, CHECKS_UNTIL_CHANGE
+from dockyard.testing.fault_proxy import FaultProxyNetwork
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.system import HOST
-from lab.drill.fault_proxy import FaultProxyNetwork
-from lab.shop_audit import audit_databases
+from shop_cli.audit.report import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient

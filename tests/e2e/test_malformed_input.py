@@ -16,6 +16,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.hostile_requests import BODIES, TEXTS, RawRequest, documented_requests
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
+from tests.support.shop_parts import HAS_CART
 
 
 @pytest.fixture(scope="module")
@@ -23,7 +24,8 @@ def shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
     # A rate limit would keep most requests from their routes.
     environ = {name: {f"DOCKYARD_{name.upper()}_RATE_LIMIT_PER_10S": "100000"} for name in SERVICE_NAMES}
     environ["order"] |= {"DOCKYARD_ORDER_RATE_LIMIT_ORDERS_PER_10S": "100000", "DOCKYARD_ORDER_WATCH_SECONDS": "0.2"}
-    environ["cart"] |= {"DOCKYARD_CART_RATE_LIMIT_EDITS_PER_10S": "100000"}
+    if HAS_CART:
+        environ["cart"] |= {"DOCKYARD_CART_RATE_LIMIT_EDITS_PER_10S": "100000"}
     with start_platform(PlatformOptions(environ=environ, console=True)) as platform, open_shop(platform) as client:
         yield client
 
@@ -62,6 +64,7 @@ def test_a_service_refuses_malformed_input(shop: PlatformClient, service: str, u
     assert find_failures(url, requests) == []
 
 
+@pytest.mark.needs("cart")
 def test_a_checkout_does_not_forward_a_malformed_authorization_header(shop: PlatformClient) -> None:
     user, edit = shop.user("alan"), {"device": "phone", "seen": {}, "sku": "lamp", "quantity": 1}
     shop.post("cart", "/v1/carts/home/edits", {"edits": [edit]}, **user).raise_for_status()
@@ -109,7 +112,7 @@ def test_the_console_refuses_malformed_input(shop: PlatformClient) -> None:
     token = shop.user("ada", "operator", "operator:events")["authorization"].removeprefix("Bearer ")
     selection = {"kind": b"transaction", "action": b"signal", "targets": b"order:" + order_id}
     confirmation = {**selection, "key": b"console-1", "justification": b"test", "step": b"a", "signal": b"{}"}
-    order = {"sku": b"lamp", "card": b"tok_ok", "zone": b"DE", "mode": b"tcc"}
+    order = {"sku": b"lamp", "card": b"tok_ok", "zone": b"DE", "mode": b"orchestrated"}
     pages = {
         "/": "a",
         "/timers": "command",

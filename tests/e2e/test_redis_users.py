@@ -10,9 +10,9 @@ from dockyard.messaging.topics import stream_for
 from dockyard_cli.local.platform import LocalPlatform
 from shop.events.v1.events_pb2 import ProductListed
 from shop.kernel.v1.kernel_pb2 import Money
-from shop.topics import TOPICS
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
 from tests.support.shop_system import SERVICES
+from tests.support.shop_topics import list_topics
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 
@@ -52,6 +52,7 @@ def is_allowed(client: Redis, *command: object) -> bool:
     return True
 
 
+@pytest.mark.needs("cart")
 def test_the_cart_cannot_set_a_price(platform: LocalPlatform, shop: PlatformClient) -> None:
     key = f"{platform.redis_namespace}:stream:{stream_for('catalogue', 'inventory', 'lamp')}"
     product = ProductListed(sku="lamp", name="Lamp", price=Money(minor_units=1, currency="EUR"), revision=2**40)
@@ -74,7 +75,7 @@ def test_the_cart_cannot_set_a_price(platform: LocalPlatform, shop: PlatformClie
 def test_a_service_reaches_only_the_keys_that_it_needs(platform: LocalPlatform, service: str) -> None:
     # Each key with its writer and its other readers. Nothing uses partition 9.
     keys: dict[str, tuple[str, tuple[str, ...]]] = {f"rate:{name}:unused:ada": (name, ()) for name in REDIS_USERS}
-    for topic in TOPICS:
+    for topic in list_topics():
         for publisher in topic.publishers:
             stream = f"{topic.name}:{publisher}:9"
             keys |= {f"{kind}:{stream}": (publisher, topic.subscribers) for kind in ("stream", "notes")}

@@ -6,9 +6,9 @@ import pytest
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
-from lab.shop_audit import audit_databases
 from order.checkout.coordinator import CHECKOUT_SAGAS
 from shop.service_names import PARTICIPANTS
+from shop_cli.audit.report import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient, fresh_key

@@ -11,18 +11,19 @@ from dockyard.clock import SystemClock
 from dockyard.db.purge import SECONDS_PER_DAY
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from lab.shop_audit import audit_databases
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
+from shop_cli.audit.report import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
 from tests.e2e.platform_client import PlatformClient
 from tests.support.running_service import rows
+from tests.support.shop_parts import remaining
 from tests.support.shop_system import SERVICES
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # Longer than an order takes on a busy machine.
 RETENTION_SECONDS = 10
-COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
+COORDINATION_MODES = remaining("orchestrated", "choreographed", "tcc", "twophase")
 CARDS = ("tok_ok", "tok_ok", "tok_declined", "tok_lost_response")
 PURGED_TABLES = {
     "order": ("barrier", "sagas", "saga_log", "tracked_choreographies", "choreography_events", "outbox"),

@@ -12,8 +12,8 @@ import pytest
 from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from lab.shop_audit import audit_databases
 from shop.service_names import SERVICE_NAMES
+from shop_cli.audit.report import audit_databases
 from tests.conftest import PlatformFactory
 from tests.e2e.background_traffic import BackgroundTrafficStats, background_traffic
 from tests.e2e.conftest import open_shop

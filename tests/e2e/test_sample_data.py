@@ -13,12 +13,12 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from shop.coordination_modes import CoordinationMode
 from shop.service_names import SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.e2e.platform_client import full_access_headers
 from tests.integration.local.test_platform_cli import run_cli, run_json
+from tests.support.shop_parts import ALL_MODES
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -32,7 +32,7 @@ NEED_A_SECRET = {"receive_webhook": 401, "show_confirmation": 404, "decide_confi
 
 @pytest.fixture(scope="module")
 def seeded(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
-    with start_platform(PlatformOptions().with_settings("order", allow_naive=True)) as platform:
+    with start_platform(PlatformOptions().with_settings("order", coordination_modes=ALL_MODES)) as platform:
         assert "lamp" in run(platform, "seed")["created"]["products"]
         yield platform
 
@@ -66,6 +66,7 @@ def test_anyone_can_list_the_sample_products(seeded: LocalPlatform) -> None:
     assert second["next_page_token"] == ""
 
 
+@pytest.mark.needs("tcc")
 def test_order_place_prints_the_steps_that_tell_a_saga_from_tcc(seeded: LocalPlatform) -> None:
     saga, tcc = place_as_text(seeded, "--zone AQ"), place_as_text(seeded, "--zone AQ --coordination tcc")
     assert re.search("Orchestrated saga.* ms payment card charged.* ms payment charge refunded.* is rejected", saga)
@@ -133,7 +134,7 @@ def test_a_price_in_yen_is_charged_in_yen(seeded: LocalPlatform) -> None:
 
 
 @pytest.mark.sweep_except("orchestrated", "choreographed")
-@pytest.mark.parametrize("coordination", list(CoordinationMode))
+@pytest.mark.parametrize("coordination", ["orchestrated", "choreographed", "tcc", "twophase", "naive"])
 def test_a_confirmed_order_can_be_shipped(seeded: LocalPlatform, coordination: str) -> None:
     order_id = place(seeded, f"lamp=1 --coordination {coordination}")["order_id"]
     assert run(seeded, f"order ship {order_id}")["status"] == "shipped"

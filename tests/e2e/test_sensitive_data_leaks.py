@@ -17,12 +17,13 @@ from redis import Redis
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
+from order.domain import COORDINATIONS
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
+from tests.support.shop_parts import ALL_MODES, CHOREOGRAPHED, HAS_CART, NAIVE, remaining
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -130,7 +131,9 @@ def spans() -> Iterator[LocalTraceCollector]:
 def platform(start_platform: PlatformFactory, spans: LocalTraceCollector) -> Iterator[LocalPlatform]:
     debug_logging = {name: {f"DOCKYARD_{name.upper()}_LOG_LEVEL": "DEBUG"} for name in SERVICE_NAMES}
     with start_platform(
-        PlatformOptions(otlp_endpoint=spans.endpoint, environ=debug_logging).with_settings("order", allow_naive=True)
+        PlatformOptions(otlp_endpoint=spans.endpoint, environ=debug_logging).with_settings(
+            "order", coordination_modes=ALL_MODES
+        )
     ) as platform:
         yield platform
 
@@ -167,6 +170,17 @@ def find_encrypted_tokens(databases: SyncDatabaseClient, service: str) -> list[s
     return [table for (table,) in databases.rows(service, query, ENCRYPTED_TOKEN.pattern, ENCRYPTED_TOKEN_IN_HEX)]
 
 
+def order_from_a_cart(shop: PlatformClient) -> None:
+    edits = {"edits": [{"device": "phone", "seen": {}, "sku": "lamp", "quantity": 1}]}
+    shop.post("cart", "/v1/carts/home/edits", edits).raise_for_status()
+    body = {
+        "seen": {"phone": 1},
+        "card_token": f"tok_ok:{CARD}",
+        "ship_to": SERVED_ADDRESS | {"street": STREET},
+    }
+    shop.wait_for_status(shop.post("cart", "/v1/carts/home/checkout", body).json()["order_id"], "confirmed")
+
+
 def confirm_payment(shop: PlatformClient, coordination: str) -> str:
     """Place an order that waits for 3-D Secure, confirm it, and return the page's URL, which is a credential."""
     order = shop.place(card="tok_3ds", coordination=coordination).json()
@@ -193,11 +207,9 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
         amount = {"minor_units": 100, "currency": "EUR"}
         body = {"account_id": "ada", "amount": amount, "card_token": f"tok_ok:{CARD}"}
         assert shop.post("payment", "/v1/payments", body).status_code == 201
-        edits = {"edits": [{"device": "phone", "seen": {}, "sku": "lamp", "quantity": 1}]}
-        shop.post("cart", "/v1/carts/home/edits", edits).raise_for_status()
-        body = {"seen": {"phone": 1}, "card_token": f"tok_ok:{CARD}", "ship_to": SERVED_ADDRESS | {"street": STREET}}
-        shop.wait_for_status(shop.post("cart", "/v1/carts/home/checkout", body).json()["order_id"], "confirmed")
-        pages = [confirm_payment(shop, coordination) for coordination in ("orchestrated", CHOREOGRAPHED)]
+        if HAS_CART:
+            order_from_a_cart(shop)
+        pages = [confirm_payment(shop, coordination) for coordination in remaining("orchestrated", CHOREOGRAPHED)]
         for order_id in order_ids:
             for path in ("orders/{}", "orders/{}/history", "orders/{}/timeline", "transactions/{}"):
                 text = shop.get("order", f"/v1/{path.format(order_id)}").text
@@ -216,7 +228,8 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     found = {marker: {location for location, seen_marker in locations if seen_marker == marker} for marker in MARKERS}
     assert found[CARD] == set()
     assert found[STREET] == set(ALLOWED_STREET_LOCATIONS)
-    assert "redis" in found[PUBLISHED_STREET] and found[PUBLISHED_STREET] <= set(ALLOWED_PUBLISHED_STREET_LOCATIONS)
+    assert "redis" in found[PUBLISHED_STREET] or CHOREOGRAPHED not in COORDINATIONS
+    assert found[PUBLISHED_STREET] <= set(ALLOWED_PUBLISHED_STREET_LOCATIONS)
     leftover = databases.rows("payment", "SELECT transaction_id FROM dockyard.external_calls")
     leftover += databases.rows("order", "SELECT saga_id FROM dockyard.sagas WHERE input ? 'card'")
     leftover += [(service, table) for service in SERVICE_NAMES for table in find_encrypted_tokens(databases, service)]

@@ -24,6 +24,7 @@ from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.local.test_platform_cli import run_cli
+from tests.support.shop_parts import ALL_MODES
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
@@ -277,7 +278,7 @@ def test_application_spans_join_the_order_and_only_requests_start_traces(
     in_handler = "shipping: book-shipment > shipping: check the address > shipping: GET > shipping: GET /v1/carriers"
     with collecting() as collector:
         options = PlatformOptions(otlp_endpoint=collector.endpoint, environ={"shipping": hook}).with_settings(
-            "order", allow_naive=True
+            "order", coordination_modes=ALL_MODES
         )
         with start_platform(options, spawn=True) as platform:
             token_file.write_text(platform.token("shipping", CARRIERS))

@@ -28,11 +28,11 @@ from examples.patterns import (
     tcc,
     tracing,
 )
-from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from tests.architecture.source_files import ROOT
 from tests.conftest import DatabaseFactory
 from tests.support.running_service import LONG_TIMEOUTS, RunningService, parse_problem, rows, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.shop_system import LIFTED_ORDER_LIMITS
 from tests.support.tokens import PEER_SECRET, bearer
 from tests.support.tracing import recording
 from tests.support.waiting import until

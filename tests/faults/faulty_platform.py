@@ -11,9 +11,9 @@ from itertools import count
 from typing import Any
 from urllib.parse import urlsplit
 
+from dockyard.testing.fault_proxy import FaultProxyNetwork
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.system import HOST, ServiceSpec
-from lab.drill.fault_proxy import FaultProxyNetwork
 from tests.e2e.platform_client import PRODUCTS, PlatformClient
 from tests.integration.coordination.harness import (
     OUTCOME_TIMEOUT_SECONDS,

@@ -12,7 +12,7 @@ from yarl import URL
 from dockyard.clock import SystemClock
 from dockyard.resilience import RateLimitPolicy
 from dockyard.resilience.rate_limiter import PROBE_INTERVAL_SECONDS, RedisRateLimiter
-from lab.drill.fault_proxy import FaultProxy
+from dockyard.testing.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
 from tests.support.waiting import until
 

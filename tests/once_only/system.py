@@ -16,11 +16,11 @@ from sqlalchemy import make_url
 
 from dockyard.audit import audit
 from dockyard.clock import IdGenerator, SystemClock
+from dockyard.testing.fault_proxy import FaultProxy
 from dockyard.testing.running_system import TEST_SETTINGS
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.system import HOST, System
-from lab.drill.fault_proxy import FaultProxy
 from tests.conftest import PlatformFactory
 from tests.once_only.checker import ANNOUNCEMENT_EFFECTS, Effect, History, Receipt, StoredSaga, find_violations
 from tests.once_only.contracts import FAILPOINT_PORT_ENV, GROUP_COMMIT_ENV, SEED_ENV

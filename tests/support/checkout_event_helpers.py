@@ -3,33 +3,40 @@
 from datetime import UTC, datetime
 from typing import Any
 
-from google.protobuf.message import Message
+import msgspec
 
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import stream_for
-from shop.topics import CHECKOUTS
+from shop.checkout import Checkout
+from shop.money import Money
+from shop.orders import Address, OrderLine
 from tests.support.server_processes import NAMESPACE
+from tests.support.shop_topics import get_choreography
 
 EVENT_TIME = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
-def get_order_id(event: Any) -> str:
-    return str(event.checkout.order_id if hasattr(event, "checkout") else event.order_id)
+def make_checkout(**changes: Any) -> Checkout:
+    """Return the data of ada's order of two lamps, with some fields changed."""
+    address = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
+    checkout = Checkout("ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), address, "tok_ok")
+    return msgspec.structs.replace(checkout, **changes)
 
 
-def make_event(event: Message, id_: str = "") -> OutgoingEvent:
+def make_event(order_id: str, event: object) -> OutgoingEvent:
     """Wrap a checkout event in the envelope that its publishing service would use."""
-    name = event.DESCRIPTOR.name
+    topic = get_choreography().topic
+    codec = topic.codec(type(event))
     return OutgoingEvent(
-        id=id_ or f"evt-{get_order_id(event)}-{name}",
-        topic=CHECKOUTS.name,
-        type=event.DESCRIPTOR.full_name,
-        source=f"/services/{CHECKOUTS.publishers_of(type(event))[0]}",
-        subject=get_order_id(event),
+        id=f"evt-{order_id}-{codec.name}",
+        topic=topic.name,
+        type=codec.name,
+        source=f"/services/{topic.publishers_of(type(event))[0]}",
+        subject=order_id,
         time=EVENT_TIME,
         traceparent="",
-        data=event.SerializeToString(),
+        data=codec.encode(event),
     )
 
 

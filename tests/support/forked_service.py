@@ -16,15 +16,15 @@ from http.client import HTTPConnection, HTTPException
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
+from pkgutil import resolve_name
 from urllib.parse import urlsplit
 
 from dockyard.clock import SystemClock
 from dockyard.process import failpoints
 from dockyard.service import serve
 from dockyard_cli.local.polling import wait_until
-from lab import run_without_safeguards
 from shop.service_names import SERVICE_NAMES
-from shop.topics import TOPICS
+from tests.support.shop_topics import list_topics
 
 READY_TIMEOUT_SECONDS = 60.0
 EXIT_TIMEOUT_SECONDS = 60.0
@@ -78,10 +78,12 @@ def _serve(
     os.dup2(descriptor, 2)
     definition = serve.load_definition(service)
     set_clock_ahead(clock_offset_seconds)
-    for topic in TOPICS if environ.get(KEEP_EVENTS_ENV) else ():
+    for topic in list_topics() if environ.get(KEEP_EVENTS_ENV) else ():
         topic.subscribers += ("absent",)
     threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
-    sys.exit(run_without_safeguards.main(disabled_feature, service) if disabled_feature else serve.main(definition, []))
+    if disabled_feature:  # Only the lab's tests get here.
+        sys.exit(resolve_name("lab.run_without_safeguards:main")(disabled_feature, service))
+    sys.exit(serve.main(definition, []))
 
 
 def is_ready(url: str) -> bool:

@@ -3,9 +3,9 @@
 from typing import Any
 
 from dockyard.clock import SystemClock
-from lab.load.order_generator import LIFTED_ORDER_LIMITS
 from order.service import OrderSettings
 from shop.envelope_encryption import EnvelopeEncryptor, generate_key_pair
+from tests.support.shop_system import LIFTED_ORDER_LIMITS
 
 # The key pair for card tokens, like the one that `dockyard up` generates for a platform.
 PRIVATE_KEY, PUBLIC_KEY = generate_key_pair()

@@ -49,7 +49,8 @@ groups:
               or absent(up{job="dockyard", service="payment"})
               or absent(up{job="dockyard", service="inventory"})
               or absent(up{job="dockyard", service="shipping"})
-              or absent(up{job="dockyard", service="cart"}))
+              or absent(up{job="dockyard", service="cart"})
+            )
         for: 1m
         labels: {severity: page}
         annotations: {summary: "{{ $labels.service }} has no replica, or one that does not respond"}

@@ -1,16 +1,13 @@
 """The contract of a choreographed saga: its steps, their events, and the events to which each step reacts."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import make_dataclass
 from types import NoneType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
-
-if TYPE_CHECKING:
-    from dockyard.transaction import Transaction
 
 FAILURE_FIELDS = ("code", "message")
 
@@ -64,8 +61,6 @@ class Choreography:
         started: The type of the first event. Defaults to the request type of the first action.
         aborted: The type of the event that aborts a flow, with the fields `code` and `message`. For a choreography
             `booking`, it defaults to `BookingAborted`.
-        build_failure: Takes the transaction, the type of a `rejected`, `compensated` or `aborted` event, a code and a
-            message, and returns the event. Pass it if these events have further fields.
 
     Attributes:
         topic: The topic of the events. Only `Service.join` and `Service.track` publish to it and handle its events.
@@ -83,7 +78,6 @@ class Choreography:
         steps: Sequence[Action[Any, Any] | ChoreographyStep],
         started: type[Any] | None = None,
         aborted: type[Any] | None = None,
-        build_failure: Callable[["Transaction", type[Any], str, str], object] | None = None,
     ) -> None:
         self.name = name
         self.starter = starter
@@ -92,11 +86,9 @@ class Choreography:
             raise ValueError(f"the choreography {name} needs at least one step, and another action for each")
         self.started: type[Any] = started or self.steps[0].action.request_codec.type
         self.aborted = aborted or _create_event_type(name, "Aborted")
-        self.build_failure = build_failure or _build_plain_failure
         self.topic = self._create_topic()
-        if build_failure is None:
-            for event_type in self.failure_events:
-                _check_failure_fields(event_type)
+        for event_type in self.failure_events:
+            _check_failure_fields(event_type)
 
     def action_trigger(self, step: ChoreographyStep) -> type[Any]:
         """Return the type of the event on which a step's action runs."""
@@ -144,14 +136,11 @@ def _create_event_type(name: str, suffix: str, fields: Sequence[str] = FAILURE_F
     return make_dataclass(prefix + suffix, [(field, str) for field in fields], frozen=True)
 
 
-def _build_plain_failure(_tx: object, event_type: type[Any], code: str, message: str) -> object:
-    return event_type(code=code, message=message)
-
-
 def _check_failure_fields(event_type: type[Any]) -> None:
-    problem = f"{event_type.__name__} needs the text fields `code` and `message`; to fill others, pass `build_failure`"
+    values = dict.fromkeys(FAILURE_FIELDS, "text")
+    problem = f"{event_type.__name__} needs the text fields `code` and `message`, and a default for any other field"
     try:
-        event = _build_plain_failure(None, event_type, "code", "message")
+        event = event_type(**values)
     except (TypeError, ValueError) as error:
         raise ValueError(problem) from error
     if not all(hasattr(event, field) for field in FAILURE_FIELDS):

@@ -297,7 +297,7 @@ def publish(tx: Transaction, choreography: Choreography, event_type: type, event
 
 def publish_failure(tx: Transaction, choreography: Choreography, event_type: type, code: str, message: str) -> None:
     """Publish a rejection, a compensation or an abort of the flow `tx.id`."""
-    publish(tx, choreography, event_type, choreography.build_failure(tx, event_type, code, message))
+    publish(tx, choreography, event_type, event_type(code=code, message=message))
 
 
 class _DeferredOutcomes:

@@ -249,6 +249,21 @@ class Saga(Generic[InputT]):
         """The version that new instances of this declaration run on."""
         return self._variant.version
 
+    @property
+    def actions(self) -> list[Action[Any, Any]]:
+        """The actions that this version calls with `step` and `for_each`, in order, whatever their conditions."""
+        return [activity.action for _, activity in self._list_remote_steps() if activity.operation is Operation.DO]
+
+    @property
+    def compensatable_actions(self) -> list[Action[Any, Any]]:
+        """Those of `actions` that the saga compensates if it fails. A saga that cancels it should `undo` them."""
+        return [activity.action for step, activity in self._list_remote_steps() if step.compensation is not None]
+
+    @property
+    def undone_actions(self) -> list[Action[Any, Any]]:
+        """The actions of other sagas that this version reverses with `undo`."""
+        return [activity.action for step, activity in self._list_remote_steps() if step.undoes is not None]
+
     def step(  # noqa: PLR0913  (independent keyword-only options)
         self,
         action: Action[RequestT, ResultT],
@@ -679,9 +694,7 @@ class Saga(Generic[InputT]):
         """
         codec = self._declaration.input_codec
         run = SagaRun(codec, self._variant.mode, transaction_id, codec.to_json(saga_input), {})
-        steps = self._declaration.at_version(self.version).steps.values()
-        remote = (step for step in steps if isinstance(step.do, RemoteActivity))
-        declared = (step for step in remote if not step.is_external)
+        declared = (step for step, _ in self._list_remote_steps())
         selected = (expand(step, select(step, fresh_run(run))) if step.selector else [step] for step in declared)
         activities = (step.do for items in selected for step in items if isinstance(step.do, RemoteActivity))
         return [
@@ -689,6 +702,12 @@ class Saga(Generic[InputT]):
             for activity in activities
             if activity.build_request
         ]
+
+    def _list_remote_steps(self) -> Iterator[tuple[Step, RemoteActivity]]:
+        """Yield the steps of this version that call a participant, each with its call."""
+        for step in self._declaration.at_version(self.version).steps.values():
+            if isinstance(step.do, RemoteActivity) and not step.is_external:
+                yield step, step.do
 
     def _derive(self, variant: Variant) -> Self:
         if self._variant.mode is not ExecutionMode.IMMEDIATE:

@@ -74,19 +74,31 @@ def service(
     """Add a service to the system in the current directory.
 
     Writes its models, handlers, routes, first migration and tests, adds it to dockyard.toml, and regenerates the
-    deployment files. For a participant, it prints the step to add to the coordinator's saga.
+    deployment files. For a participant, it prints the edits that add its step to a saga.
     """
     if coordinator and (participant or called_by):
         raise typer.BadParameter("--coordinator cannot be combined with --participant or --called-by")
     file = require_file()
     system = System.load(file)
     caller = "" if coordinator else choose_caller(system, called_by)
+    guide = "" if coordinator else system.load_plugin().participant_guide
     files = add_service(file, NewService(name, COORDINATOR if coordinator else PARTICIPANT, grpc), caller)
-    step = None if coordinator else describe_step(system, name, caller)
-    lines = [*(f"wrote {os.path.relpath(path)}" for path in files), "", *_describe_next_steps(name, caller, step)]
+    step = None if coordinator or guide else describe_step(system, name, caller)
+
+    lines = [*(f"wrote {os.path.relpath(path)}" for path in files), ""]
+    if guide:
+        lines += [f"No saga calls {name} yet. That takes several edits, which this guide shows:", f"    {guide}"]
+    else:
+        lines += _describe_next_steps(name, caller, step)
     if system.embedded_names:
         lines.append(f"Add {name} to your deployment by hand: none is generated for a system with an embedded service.")
-    result = {"service": name, "called_by": caller or None, "files": [*map(str, files)], "step": step}
+    result = {
+        "service": name,
+        "called_by": caller or None,
+        "files": [*map(str, files)],
+        "step": step,
+        "guide": guide or None,
+    }
     _print_lines(result, as_json, lines)
 
 
@@ -99,6 +111,10 @@ def _describe_next_steps(name: str, caller: str, step: SagaStepEdit | None) -> I
         module = os.path.relpath(step.file) if step.file else "the module that declares the saga"
         yield f"Add this import to {module}, and this step before the pivot of {step.saga}:"
         yield from ("", f"    {step.import_line}", f"    {step.step_line}", "")
+        for path in map(os.path.relpath, step.cancellations):
+            yield f"If {path} cancels that saga, add an `undo` of {name}.RESERVE to it."
+        for path in map(os.path.relpath, step.choreographies):
+            yield f"If the choreography in {path} does the same work, add the step there too, and call `service.join`."
         yield "If instances of the saga may be unfinished, add the step in a new version of the saga instead."
     yield f"Then run `dockyard check --accept`, which adds the new contracts to {SNAPSHOT_FILE_NAME}."
     yield "If you started the system with `dockyard up`, stop it with `dockyard down` and start it again."

@@ -8,6 +8,8 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
@@ -27,6 +29,8 @@ GRPC_APIS = {PARTICIPANT: "Item", COORDINATOR: "Booking"}
 GENERATOR_NAMES = ("run", "service", "tx", "proto", "services", "tests", "vendor")
 PROTOC_OUTPUTS = ("--python_out=.", "--grpc_python_out=.", "--mypy_out=quiet:.", "--mypy_grpc_out=quiet:.")
 SAGA_DECLARATION = re.compile(r"^(\w+)(?::.*)? = (?:dockyard\.)?Saga\(", re.MULTILINE)
+CHOREOGRAPHY_DECLARATION = re.compile(r"^\w+(?::.*)? = (?:\w+\.)*Choreography\(", re.MULTILINE)
+UNDO_STEP = re.compile(r"^\w+\.undo\(", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +50,18 @@ class NewService:
     def render(self, system: System, source: Path) -> dict[Path, str]:
         """Return the service's files, with its package in the directory `source`."""
         root, package, api = Path(system.root), source / self.name, GRPC_APIS[self.role]
-        handlers = "commands" if self.role == COORDINATOR else "saga_step"
-        modules = ["models.py", f"{handlers}.py", "api.py"]
+        handlers = "commands" if self.role == COORDINATOR else _find_usual_name(source, "*/*_step.py", "saga_step")
+        first_migration = _find_usual_name(source, "*/migrations/versions/v1_*.py", "v1_create_tables")
+        modules = ["models.py", "api.py"]
         modules += ["saga.py"] if self.role == COORDINATOR else []
         modules += ["grpc.py"] if self.grpc else []
         templates = {
             **{package / module: f"service/{module}" for module in ("main.py", "service.py")},
             **{package / module: f"{self.role}/{module}" for module in modules},
-            package / "migrations/versions/v1_create_tables.py": f"{self.role}/migration.py",
+            package / f"{handlers}.py": "coordinator/commands.py"
+            if self.role == COORDINATOR
+            else "participant/saga_step.py",
+            package / f"migrations/versions/{first_migration}.py": f"{self.role}/migration.py",
             root / f"tests/test_{self.name}.py": f"{self.role}/test.py",
         }
         if self.role == PARTICIPANT:
@@ -80,12 +88,16 @@ class SagaStepEdit:
         saga: The variable of that saga.
         import_line: The import of the participant's contract.
         step_line: The declaration of the step, which belongs before the pivot.
+        cancellations: The caller's modules with a saga that undoes the steps of another, and may need the new one too.
+        choreographies: The modules that declare a choreography, which may need the new step too.
     """
 
     file: str
     saga: str
     import_line: str
     step_line: str
+    cancellations: list[str]
+    choreographies: list[str]
 
 
 def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]:
@@ -138,7 +150,12 @@ def describe_step(system: System, participant: str, caller: str) -> SagaStepEdit
     saga = saga or "SAGA"
     request = f'{participant}.ReserveRequest(item="example", quantity=1)'
     step = f"{saga}.step({participant}.RESERVE, lambda run: {request})"
-    return SagaStepEdit(file, saga, f"from {system.contracts} import {participant}", step)
+
+    own_modules = _read_modules(system, system.services[caller].package) if caller else ()
+    cancellations = [str(path) for path, text in own_modules if UNDO_STEP.search(text)]
+    choreographies = [str(path) for path, text in _read_modules(system) if CHOREOGRAPHY_DECLARATION.search(text)]
+    import_line = f"from {system.contracts} import {participant}"
+    return SagaStepEdit(file, saga, import_line, step, cancellations, choreographies)
 
 
 def check_name(name: str, system: System) -> None:
@@ -202,13 +219,26 @@ def _add_entry(text: str, system: System, service: NewService, caller: str) -> s
     return tomlkit.dumps(document)
 
 
+def _find_usual_name(source: Path, pattern: str, default: str) -> str:
+    """Return the name, without `.py`, that most of the existing services give to a kind of file."""
+    counts = Counter(path.stem for path in sorted(source.glob(pattern)))
+    name, count = max(counts.items(), key=lambda item: item[1], default=(default, 0))
+    return name if count > 1 else default
+
+
 def _find_saga(system: System, service: str) -> tuple[str, str]:
-    for source in system.sources:
-        for path in sorted(Path(source, system.services[service].package).rglob("*.py")):
-            text = path.read_text(encoding="utf-8", errors="replace")
-            if (match := SAGA_DECLARATION.search(text)) and f"{match[1]}.undo(" not in text:  # Not a cancellation.
-                return str(path), match[1]
+    for path, text in _read_modules(system, system.services[service].package):
+        if (match := SAGA_DECLARATION.search(text)) and f"{match[1]}.undo(" not in text:  # Not a cancellation.
+            return str(path), match[1]
     return "", ""
+
+
+def _read_modules(system: System, package: str = "") -> Iterator[tuple[Path, str]]:
+    """Yield the path and the text of each of the system's own modules, or of those in one package."""
+    for source in system.sources:
+        for path in sorted(Path(source, package).rglob("*.py")):
+            if system.owns(str(path)):
+                yield path, path.read_text(encoding="utf-8", errors="replace")
 
 
 def _compile_stubs(name: Path, text: str) -> dict[Path, str]:

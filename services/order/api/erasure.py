@@ -11,16 +11,7 @@ from dockyard.erasure import ErasureRequest
 from order.api.watching import stream_slot
 from order.checkout.coordinator import sagas
 from order.domain import OrderStatus
-from order.erasure_saga import (
-    AWAIT_ORDERS,
-    CARTS,
-    ERASURE,
-    ERASURE_ID_PREFIX,
-    WAIT_TIMEOUT,
-    CartOutcome,
-    EndedOrders,
-    ErasureInput,
-)
+from order.erasure_saga import AWAIT_ORDERS, ERASURE, ERASURE_ID_PREFIX, WAIT_TIMEOUT, EndedOrders, ErasureInput
 from order.limits.customers import lock_customer
 from order.models import CustomerRow, Erasure, OrderRow
 from order.read.projection import order_view
@@ -28,7 +19,6 @@ from order.schemas import ErasureOut
 from order.service import service
 from shop.customers import may_access
 from shop.scopes import CUSTOMERS
-from shop.topics import ERASURES, CartsErased
 
 # With more orders, the requests of one saga would come near the size limit.
 ORDERS_PER_SAGA_MAX = 2000
@@ -50,8 +40,6 @@ PLACED_ORDERS = (
 )
 # The read model may lack such an order, or have an old status for it.
 QUARANTINED_ORDERS = select(PLACED_ORDERS.c.order_id).where(order_view.is_quarantined(PLACED_ORDERS.c.order_id))
-
-service.publishes(ERASURES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,8 +144,3 @@ async def await_open_orders(call: ExternalCall, request: ErasureInput) -> EndedO
 @service.erasure()
 async def erase_addresses(tx: Transaction, request: ErasureRequest) -> None:
     await tx.session.execute(update(OrderRow).where(OrderRow.order_id.in_(request.related_ids)).values(ship_to=None))
-
-
-@service.subscribe(ERASURES, CartsErased)
-async def on_carts_erased(tx: Transaction, event: CartsErased) -> None:
-    await sagas.signal(tx, tx.id, CARTS, CartOutcome(is_erased=True))

@@ -13,7 +13,7 @@ from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
 from order.api import erasure, ordering
 from order.api.watching import follow_order, stream_slot
-from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest
+from order.domain import ORCHESTRATED, Order, OrderRequest
 from order.products.availability import availability
 from order.read import queries
 from order.read.ownership import get_accessible_order
@@ -22,6 +22,7 @@ from order.service import service
 from shop.customers import current_customer_id
 from shop.fields import ADDRESS_FIELDS, CUSTOMER_ID, ID, invalid_field_error
 from shop.order.v1 import erasure_pb2, erasure_pb2_grpc, order_pb2, order_pb2_grpc, products_pb2, products_pb2_grpc
+from shop.orders import Address, OrderLine
 from shop.schemas import resolve_page_size
 from shop.scopes import CUSTOMERS
 
@@ -36,11 +37,15 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         address = {
             name: rule.check(f"ship_to.{name}", getattr(request.ship_to, name)) for name, rule in ADDRESS_FIELDS.items()
         }
-        lines = tuple(OrderLine(line.sku, line.quantity) for line in request.lines)
         order_request = OrderRequest(
-            current_customer_id(), lines, Address(**address), request.coordination or ORCHESTRATED
+            customer_id=current_customer_id(),
+            lines=tuple(OrderLine(line.sku, line.quantity) for line in request.lines),
+            ship_to=Address(**address),
+            coordination=request.coordination or ORCHESTRATED,
         )
-        card_token, (key, wait_seconds) = ID.check("card_token", request.card_token), _write_options(request)
+        card_token = ID.check("card_token", request.card_token)
+        key, wait_seconds = _write_options(request)
+
         async with ordering.use_order_quota(key):
             order, _ = await ordering.place(order_request, card_token, key, wait_seconds)
         return order_pb2.PlaceOrderResponse(**_with_position(order))

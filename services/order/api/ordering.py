@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from opentelemetry import trace
 
-from dockyard import IdempotencyKeyReusedError, InDoubtError, InvalidRequestError
+from dockyard import IdempotencyKeyReusedError, InDoubtError
 from dockyard.auth import current_caller
 from dockyard.commands import CommandResult
 from dockyard.resilience import WorkOutcome
-from order.domain import NAIVE, ORDER_ID_PREFIX, TWO_PHASE, Order, OrderRequest, OrderStatus
+from order.domain import ORDER_ID_PREFIX, Order, OrderRequest, OrderStatus
 from order.limits.admission import slots
 from order.limits.customers import CustomerLimitError
 from order.limits.rate_limit import order_rate
@@ -48,12 +48,11 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     order.
 
     Raises:
-        InvalidRequestError: If the order uses a coordination mode that is disabled.
+        InvalidRequestError: If the order is new, and its coordination mode is turned off.
         ConflictError: If the customer is being erased.
         IdempotencyKeyReusedError: If the key was used for another order. `details` has its id once it is stored.
         OverloadedError: If admission control or one of the customer's limits rejects the request. Nothing was stored.
     """
-    _check_coordination(request.coordination)
     deadline = service.context.clock.monotonic() + wait_seconds
     await catalogue().ensure_loaded([line.sku for line in request.lines])
     order_id = service.context.ids.new(ORDER_ID_PREFIX)
@@ -61,20 +60,6 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     result = await _admit_and_store(new, key, fingerprint=(request, card_token))
     order = await _wait_for_outcome(result, lambda order: not order.is_in_progress or not wait_seconds, deadline)
     return Placement(order, result.replayed)
-
-
-def _check_coordination(coordination: str) -> None:
-    if coordination == NAIVE and not service.settings.allow_naive:
-        raise InvalidRequestError(
-            "naive checkouts lose money and are not allowed here: "
-            "`dockyard up --set order.allow_naive=true` or the setting ALLOW_NAIVE allows them",
-            code="naive-not-allowed",
-        )
-    if coordination == TWO_PHASE and not service.settings.is_two_phase_allowed:
-        raise InvalidRequestError(
-            "two-phase checkouts lock products and are not allowed here: the setting ALLOW_TWO_PHASE allows them",
-            code="twophase-not-allowed",
-        )
 
 
 async def _admit_and_store(new: NewOrder, key: str, fingerprint: object) -> CommandResult[OrderVersion]:

@@ -259,7 +259,7 @@ async def get_order_timeline(order_id: OrderId, response: Response) -> OrderTime
 
 @erasure_router.delete("/customers/me", status_code=202, responses=ERASE_RESPONSES)
 async def erase_me(request: Request, response: Response, prefer: PreferHeader = "") -> ErasureOut:
-    """Erase the caller's addresses, account name and carts in all services. Amounts and ids are kept.
+    """Erase the caller's personal data in all services. Amounts and ids are kept.
 
     The erasure waits until the caller's orders are shipped, rejected or cancelled. Until it has completed, new orders
     are refused, and repeating the request returns the same erasure. It cannot be undone.

@@ -1,17 +1,23 @@
 """The coordinator, which runs all sagas of the order service."""
 
-from dockyard import SagaRun, Transaction
-from order.checkout.admin import UncoordinatedCheckouts
+from dockyard import Saga, SagaRun, Transaction
+from order.cart_erasure import subscribe_to_erased_carts  # The import also adds its steps to ERASURE.
 from order.checkout.cancellation import CANCELLATION
 from order.checkout.orchestrated import CHECKOUT
 from order.checkout.tcc import CHECKOUT_TCC
 from order.checkout.two_phase import CHECKOUT_TWO_PHASE
-from order.domain import ORCHESTRATED, TCC, TWO_PHASE
+from order.checkout.uncoordinated_admin import UncoordinatedTransactions
 from order.erasure_saga import ERASURE, ErasureInput, record_progress
 from order.service import service
+from shop.checkout import Checkout
+from shop.coordination_modes import CoordinationMode
 
-# The coordination modes that run as sagas. Choreographed and naive checkouts have no coordinator.
-CHECKOUT_SAGAS = {ORCHESTRATED: CHECKOUT, TCC: CHECKOUT_TCC, TWO_PHASE: CHECKOUT_TWO_PHASE}
+# The coordination modes that run as sagas.
+CHECKOUT_SAGAS: dict[str, Saga[Checkout]] = {
+    CoordinationMode.ORCHESTRATED.value: CHECKOUT,
+    CoordinationMode.TCC.value: CHECKOUT_TCC,
+    CoordinationMode.TWO_PHASE.value: CHECKOUT_TWO_PHASE,
+}
 
 
 @ERASURE.local()
@@ -20,4 +26,5 @@ async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
         sagas.start(tx, ERASURE, *next_saga)
 
 
-sagas = service.coordinator(*CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, transactions=UncoordinatedCheckouts())
+sagas = service.coordinator(*CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, transactions=UncoordinatedTransactions())
+subscribe_to_erased_carts(sagas)

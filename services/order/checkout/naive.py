@@ -10,28 +10,35 @@ import logging
 from collections.abc import Sequence
 from contextvars import Context
 from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 
 from opentelemetry.context import attach
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from dockyard import RejectedError, ServiceContext, Transaction
+from dockyard import ConflictError, RejectedError, ServiceContext, Transaction
+from dockyard.http import document_error
 from order.checkout.coordinator import sagas
-from order.checkout.orchestrated import CHECKOUT, CheckoutInput
-from order.domain import NAIVE, Order
+from order.checkout.orchestrated import CHECKOUT
+from order.checkout.uncoordinated_admin import ABANDONED_AFTER, NAIVE
+from order.domain import Order
 from order.service import orders, service
+from shop.checkout import Checkout
 from shop.payment.v1.payment_pb2 import ChargeCard
 
 log = logging.getLogger(__name__)
 
+ACTIONS = CHECKOUT.actions
 # The queue holds this many times the number of checkouts that may run at once.
 QUEUE_SIZE_FACTOR = 4
+
+document_error("abandoned", "The order's checkout stopped without a decision, and will not resume.", ConflictError)
 
 
 @dataclass(frozen=True, slots=True)
 class NaiveCheckout:
     order_id: str
-    input: CheckoutInput
+    input: Checkout
     traceparent: str
 
 
@@ -41,10 +48,16 @@ class Outcome:
     rejection: RejectedError | None = None
 
 
-def start_checkout(tx: Transaction, order: Order, card: str) -> None:
+def start_checkout(tx: Transaction, order_id: str, checkout: Checkout) -> None:
     """Queue an order's checkout in memory once `tx` commits. If the queue is full, the order stays pending."""
-    checkout = NaiveCheckout(order.id, CheckoutInput.of(order, card), tx.traceparent)
-    tx.after_commit(lambda: queue().add(checkout))
+    queued = NaiveCheckout(order_id, checkout, tx.traceparent)
+    tx.after_commit(lambda: queue().add(queued))
+
+
+def refuse_if_abandoned(order: Order, now: datetime) -> None:
+    """Raise `ConflictError` for a pending order whose naive checkout has stopped, because nothing would cancel it."""
+    if order.coordination == NAIVE and not order.is_decided and now - order.updated_at > ABANDONED_AFTER:
+        raise ConflictError("this naive checkout was abandoned and cannot be cancelled", code="abandoned")
 
 
 class CheckoutQueue:
@@ -84,7 +97,7 @@ class CheckoutQueue:
 queue = service.resource(CheckoutQueue)
 
 
-async def _call_participants(order_id: str, checkout: CheckoutInput) -> None:
+async def _call_participants(order_id: str, checkout: Checkout) -> None:
     try:
         for action, request in CHECKOUT.build_requests(order_id, checkout):
             if isinstance(request, ChargeCard):

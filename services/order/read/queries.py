@@ -10,14 +10,14 @@ from datetime import datetime
 from typing import Any
 
 import msgspec
-from sqlalchemy import ColumnElement, Row, Select, SQLColumnExpression, func, literal, select, true
+from sqlalchemy import Row, Select, literal, select, true
 from sqlalchemy.orm import aliased
 
 from dockyard import InvalidRequestError, RecordedEvent, UnavailableError
 from dockyard.http import decode_page_token, encode_page_token
 from dockyard.request import current_request
-from order.checkout.choreographed import checkouts
 from order.checkout.coordinator import sagas
+from order.checkout.modes import select_parked_reason
 from order.domain import Order
 from order.models import OrderRow
 from order.read.ownership import get_accessible_order, is_staff, require_access
@@ -39,7 +39,7 @@ async def get_order(order_id: str, after: int) -> tuple[OrderOut, int]:
         return _to_response(rows[0].order, rows[0].parked_reason), position
     order = await get_accessible_order(order_id)
     async with service.session() as session:
-        parked_reason = (await session.execute(select(_parked_reason(literal(order_id))))).scalar_one()
+        parked_reason = (await session.execute(select(select_parked_reason(literal(order_id))))).scalar_one()
     return _to_response(order, parked_reason), max(order.position, after)
 
 
@@ -111,7 +111,7 @@ async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[Any]]]:
             reached.c.position,
             order,
             order_view.is_quarantined(order.order_id).label("is_quarantined"),
-            _parked_reason(order.order_id).label("parked_reason"),
+            select_parked_reason(order.order_id).label("parked_reason"),
         )
         .outerjoin_from(reached, order, true())
         .order_by(order.order_id.desc())
@@ -119,10 +119,6 @@ async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[Any]]]:
     async with service.session() as session:
         rows = (await session.execute(statement)).all()
     return rows[0].position, [row for row in rows if row.order is not None]
-
-
-def _parked_reason(order_id: SQLColumnExpression[str]) -> ColumnElement[str]:
-    return func.coalesce(checkouts.parked_reason(order_id), sagas.parked_reason(order_id), "")
 
 
 async def _newest_state(row: Row[Any]) -> Order | OrderRow:

@@ -11,14 +11,13 @@ from datetime import UTC
 from opentelemetry import trace
 from sqlalchemy import select
 
-from dockyard import RejectedError, Transaction
+from dockyard import InvalidRequestError, RejectedError, Transaction
 from dockyard.telemetry import record_error
-from order.checkout import choreographed, naive
+from order.checkout import modes
 from order.checkout.cancellation import CANCELLATION, CancellationInput
-from order.checkout.choreographed import checkouts
-from order.checkout.coordinator import CHECKOUT_SAGAS, sagas
-from order.checkout.orchestrated import CheckoutInput
-from order.domain import CANCEL_REQUESTED, CHOREOGRAPHED, NAIVE, Order, OrderRequest, OrderStatus
+from order.checkout.coordinator import sagas
+from order.checkout.orchestrated import build_checkout
+from order.domain import Order, OrderRequest, OrderStatus
 from order.limits.admission import admit_order
 from order.limits.customers import lock_customer, lock_customers
 from order.models import OrderRow, Product
@@ -56,41 +55,41 @@ class OrderVersion:
 @service.command(reject_concurrent=True, group_commit=True)
 async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     """Store an order and start its checkout, in one commit."""
+    # A retry does not get here, so it finds its order even if the mode has been turned off since.
+    _check_mode(new.request.coordination)
+
     prices = await get_prices(tx, [line.sku for line in new.request.lines])
     order = Order.place(new.order_id, new.request, prices, tx.now)
     await admit_order(tx, order)
     tx.add(order)
+
     if order.is_decided:
         # No checkout starts, so no step span would show the rejection.
         record_error(trace.get_current_span(), RejectedError(order.reason, code=order.reason))
     else:
-        _start_checkout(tx, order, new.card)
+        modes.start_checkout(tx, order, build_checkout(order, new.card))
     return OrderVersion(order.id, order.version)
 
 
-def _start_checkout(tx: Transaction, order: Order, card: str) -> None:
-    if order.coordination == CHOREOGRAPHED:
-        choreographed.start_checkout(tx, order, card)
-    elif order.coordination == NAIVE:
-        naive.start_checkout(tx, order, card)
-    else:
-        sagas.start(tx, CHECKOUT_SAGAS[order.coordination], order.id, CheckoutInput.of(order, card))
+def _check_mode(mode: str) -> None:
+    allowed = service.settings.allowed_modes
+    if mode not in allowed:
+        requirement = f"must be one of {', '.join(sorted(allowed))}"
+        message = f"coordination {requirement}: the order service's setting COORDINATION_MODES does not list {mode}"
+        raise InvalidRequestError(message, code="coordination-not-allowed", fields={"coordination": requirement})
 
 
 @service.command(ordering_key=lambda request: request.order_id, reject_concurrent=True)
 async def cancel_order(tx: Transaction, request: CancelRequest) -> OrderVersion:
     """Start a cancellation saga for a confirmed order. A pending order's checkout compensates itself."""
-    await checkouts.lock(tx, request.order_id)
-    order = await tx.load(Order, request.order_id)
+    order = await modes.load_to_cancel(tx, request.order_id)
     if order.request_cancel(request.reason, tx.now):
         if order.is_decided:
             (await lock_customer(tx, order.customer_id)).add_unfinished(tx, order)
             # A customer may ask again after a rejected cancellation, so the version is part of the saga's id.
             sagas.start(tx, CANCELLATION, f"{order.id}/cancel/{order.version}", CancellationInput())
-        elif order.coordination in CHECKOUT_SAGAS:
-            await sagas.abort(tx, order.id, CANCEL_REQUESTED, request.reason)
-        elif order.coordination == CHOREOGRAPHED:
-            await checkouts.abort(tx, order.id, CANCEL_REQUESTED, request.reason)
+        else:
+            await modes.abort_checkout(tx, order, request.reason)
     return OrderVersion(order.id, order.version)
 
 

@@ -21,6 +21,7 @@ from shop.events.v1 import events_pb2
 from shop.topics import ORDERS
 
 MESSAGE_TYPES = {
+    OrderPlaced: events_pb2.OrderPlaced,
     OrderConfirmed: events_pb2.OrderConfirmed,
     OrderRejected: events_pb2.OrderRejected,
     OrderCancelled: events_pb2.OrderCancelled,
@@ -54,10 +55,7 @@ service.publishes(ORDERS)
 @orders.on_event
 def publish(tx: Transaction, order: Order, event: OrderEvent) -> None:
     """Add an event's message to the outbox. No checkout waits for one, so they are batched."""
-    if isinstance(event, OrderPlaced):
-        placed = to_message(events_pb2.OrderPlaced, event, ship_to=None, card=None, cannot_wait=None)
-        tx.publish(ORDERS, placed, key=order.id, lazy=True)
-    elif (message_type := MESSAGE_TYPES.get(type(event))) is not None:
+    if message_type := MESSAGE_TYPES.get(type(event)):
         tx.publish(ORDERS, to_message(message_type, event, order_id=order.id), key=order.id, lazy=True)
 
 

@@ -22,6 +22,7 @@ from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, PrometheusClient, run_prometheus
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient
 from tests.integration.coordination.confirmations import WAITING_MODES
+from tests.support.shop_parts import ALL_MODES
 
 HERE = Path(__file__).parent
 # Production has a real payment provider, whose metrics Prometheus cannot read.
@@ -38,7 +39,7 @@ def platform(server_directory: Path) -> Iterator[LocalPlatform]:
     platform = LocalPlatform.open(server_directory / "alerts")
     options = PlatformOptions(port_offset=private_port_offset()).with_settings(
         "order",
-        allow_naive=True,
+        coordination_modes=ALL_MODES,
         order_latency_target_seconds=300,
         unfinished_orders_max=100,
         failed_orders_per_hour_max=100,

@@ -13,6 +13,7 @@ from tests.e2e.access.listeners import discover_methods, discover_routes
 from tests.e2e.access.rules import RULES, Rule
 from tests.e2e.platform_client import PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector
+from tests.support.shop_parts import remaining
 
 pytestmark = pytest.mark.xdist_group("access")
 
@@ -89,7 +90,7 @@ def ids(shop: PlatformClient) -> dict[str, str]:
 def test_every_listener_has_rules(platform: LocalPlatform) -> None:
     listeners = {label for service in platform.services.values() for label in service.ports.values()}
 
-    assert listeners == {" ".join(key) for key in RULES}
+    assert listeners == {" ".join(key) for key in RULES if remaining(key[0])}
 
 
 @pytest.mark.parametrize(("service", "listener"), RULES)

@@ -10,11 +10,16 @@ from dockyard_cli.local.options import PlatformOptions
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
 from tests.integration.coordination.harness import CoordinationHarness
+from tests.support.shop_parts import ALL_MODES
 
 # Shorten payment recovery, and extend the timeouts that a busy machine or several restarts could trip. Polling
 # would hide a lost webhook.
 SETTINGS = {
-    "order": {"allow_naive": "true", "choreography_deadline_seconds": "120", "audit_trail_timeout_seconds": "10"},
+    "order": {
+        "coordination_modes": ALL_MODES,
+        "choreography_deadline_seconds": "120",
+        "audit_trail_timeout_seconds": "10",
+    },
     "payment": {
         "recovery_min_age_seconds": "1",
         "recovery_interval_seconds": "0.5",

@@ -18,27 +18,24 @@ from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import RequestInProgressError
 from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action_command import OPERATIONS_TO_PROTO
-from dockyard.payloads import codec_for
 from dockyard.saga.remote_participant import MODES_TO_PROTO
 from dockyard.v1 import participant_pb2
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
-from order.checkout.orchestrated import CHECKOUT, CheckoutInput
-from order.domain import Address, OrderLine
-from shop.checkout_steps import PARTICIPANTS, STEPS
-from shop.events.v1 import events_pb2
-from shop.kernel.v1 import kernel_pb2
-from shop.money import Money
+from order.checkout.orchestrated import CHECKOUT
+from shop.checkout import ACTIONS, PARTICIPANTS
+from shop.orders import Address
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import (
-    NAIVE,
     OUTCOME_TIMEOUT_SECONDS,
     CoordinationHarness,
     OrderSubmission,
     expect,
 )
-from tests.support import checkout_event_helpers
+from tests.support.checkout_event_helpers import make_checkout, make_event
 from tests.support.participant_commands import make_command, send_batch
+from tests.support.shop_parts import NAIVE, remaining
+from tests.support.shop_topics import get_choreography
 
 ContractCase = Callable[[CoordinationHarness, str], None]
 
@@ -53,7 +50,6 @@ EXECUTION_MODES: Mapping[str, ExecutionMode] = {
     "twophase": ExecutionMode.PREPARE,
 }
 DO, CONFIRM, UNDO = Operation.DO, Operation.CONFIRM, Operation.UNDO
-ACTIONS = [step.action for step in STEPS]
 
 
 def happy_path(harness: CoordinationHarness, coordination: str) -> None:
@@ -227,25 +223,12 @@ def undo_before_do(harness: CoordinationHarness, coordination: str) -> None:
 
 def _abort_before_start(harness: CoordinationHarness, order_id: str) -> None:
     """Publish `CheckoutAborted` before the events that trigger the actions it compensates."""
-    harness.publish(
-        checkout_event_helpers.make_event(
-            events_pb2.CheckoutAborted(order_id=order_id, code="test", message="arrives first")
-        )
-    )
+    choreography = get_choreography()
+    harness.publish(make_event(order_id, choreography.aborted(code="test", message="arrives first")))
     harness.wait_until_consumed()
-    checkout = events_pb2.Checkout(
-        order_id=order_id,
-        customer_id="ada",
-        lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
-        total=kernel_pb2.Money(minor_units=4900, currency="EUR"),
-        card="tok_ok",
-        ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
-    )
-    for late in (
-        events_pb2.StockDeducted(checkout=checkout),
-        events_pb2.PaymentCharged(checkout=checkout, payment_id="pay_late"),
-    ):
-        harness.publish(checkout_event_helpers.make_event(late))
+
+    for step in choreography.steps[:-1]:
+        harness.publish(make_event(order_id, step.completed(make_checkout())))
         harness.wait_until_consumed()
     harness.wait_until_consumed()
 
@@ -277,8 +260,9 @@ def _run_outage(harness: CoordinationHarness, coordination: str, service: str) -
 def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service: str, order_id: str) -> None:
     """Wait until an order cannot progress further without the stopped service, or is abandoned in naive mode."""
     if coordination == "choreographed":
-        previous = [events_pb2.OrderPlaced, *(step.completed for step in STEPS)][PARTICIPANTS.index(service)]
-        pending_event = f"checkouts:{codec_for(previous).name}"
+        choreography = get_choreography()
+        previous = choreography.action_trigger(choreography.steps[PARTICIPANTS.index(service)])
+        pending_event = f"checkouts:{choreography.topic.codec(previous).name}"
         is_published = wait_until(
             lambda: pending_event in _event_ids_by_type(harness, order_id), SystemClock(), OUTCOME_TIMEOUT_SECONDS
         )
@@ -352,7 +336,7 @@ def mixed_modes_share_a_product(harness: CoordinationHarness, coordination: str)
     A TCC or two-phase order gives up before its other holds expire. A severely overloaded machine can therefore fail
     this case. The timelines in the error then show repeated timeouts of the inventory step.
     """
-    coordinations = (coordination, "orchestrated" if coordination == "twophase" else "twophase")
+    coordinations = remaining(coordination, "orchestrated" if coordination == "twophase" else "twophase")
     requests = [harness.make_request(mode) for mode in coordinations for _ in range(CONCURRENT_ORDERS)]
     with ThreadPoolExecutor(len(requests)) as customers:
         orders = list(customers.map(harness.place_and_wait, requests))
@@ -405,7 +389,7 @@ def send_command(
 ) -> Any:
     """Send one saga command to its participant and return its result, retrying while it is in progress."""
     service = effect.participant
-    checkout = CheckoutInput("ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok")
+    checkout = make_checkout(ship_to=Address(**ship_to))
     command = make_command(
         effect,
         dict(CHECKOUT.build_requests(order_id, checkout))[effect],

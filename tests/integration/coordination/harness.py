@@ -20,20 +20,20 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from lab.shop_audit import audit_databases
 from shop.service_names import CHECKOUT_SERVICES, MESSAGING_SERVICES
-from shop.topics import CHECKOUTS, ORDERS, TOPICS
+from shop_cli.audit.report import audit_databases
 from shop_cli.audit.transaction_index import GuaranteeViolation
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
 from tests.integration.coordination.timeline_truth import find_untruths
 from tests.support.event_delivery import insert_into_outbox
 from tests.support.forked_service import ForkedService
+from tests.support.shop_parts import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE, remaining
+from tests.support.shop_topics import list_topics
 
-SAFE_COORDINATIONS = ("orchestrated", "choreographed", "tcc", "twophase")
-NAIVE = "naive"
+SAFE_COORDINATIONS = remaining(ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
 OUTCOME_TIMEOUT_SECONDS = 60.0
 SETTLE_TIMEOUT_SECONDS = 60.0
-ORDER_TOPICS = (ORDERS, CHECKOUTS)
+ORDER_TOPICS = ("orders", "checkouts")
 # Unpublished outbox events and deferred messages. Subjects blocked by a dead letter are excluded: they never progress.
 PENDING_MESSAGES_QUERY = """
     SELECT event_id FROM dockyard.outbox WHERE number IS NULL
@@ -429,7 +429,7 @@ class CoordinationHarness:
     def messages(self, order_id: str) -> list[dict[bytes, bytes]]:
         """Return the order's messages that are still in the broker, oldest first within each stream."""
         messages = []
-        for topic in ORDER_TOPICS:
+        for topic in (topic for topic in list_topics() if topic.name in ORDER_TOPICS):
             for source in topic.publishers:
                 entries: Any = self.redis.xrange(
                     STREAM_PREFIX.format(self.platform.redis_namespace) + stream_for(topic.name, source, order_id)
@@ -474,7 +474,7 @@ class CoordinationHarness:
         for service in MESSAGING_SERVICES:
             self.services[service].kill()
         for source in MESSAGING_SERVICES:
-            for stream, groups in published_streams(source, TOPICS).items():
+            for stream, groups in published_streams(source, list_topics()).items():
                 for group in groups:
                     self.redis.delete(self._offset_key(group, stream))
         for service in MESSAGING_SERVICES:
@@ -506,7 +506,7 @@ class CoordinationHarness:
         offsets = {
             (group, stream): self._committed_offset(group, stream)
             for source in MESSAGING_SERVICES
-            for stream, groups in published_streams(source, TOPICS).items()
+            for stream, groups in published_streams(source, list_topics()).items()
             for group in groups
         }
         lagging = [
@@ -516,7 +516,7 @@ class CoordinationHarness:
         ]
         for source in MESSAGING_SERVICES:
             last_published = dict(self.rows(source, "SELECT stream, last_number FROM dockyard.outbox_streams"))
-            for stream, groups in published_streams(source, TOPICS).items():
+            for stream, groups in published_streams(source, list_topics()).items():
                 last_number = last_published.get(stream, 0)
                 late = [group for group in groups if offsets[group, stream] < last_number]
                 lagging += [

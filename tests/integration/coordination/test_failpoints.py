@@ -16,15 +16,15 @@ from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.builder import compile_saga
 from dockyard.saga.writer import WAIT_WRITES, saga_failpoints
 from order.checkout.coordinator import CHECKOUT_SAGAS
-from order.domain import ORCHESTRATED, TCC, TWO_PHASE
+from order.domain import ORCHESTRATED
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness
 from tests.integration.coordination.test_three_d_secure_crashes import WAIT_CRASHES
+from tests.support.shop_parts import CHOREOGRAPHED, TCC, TWO_PHASE
 
 PLANS = {coordination: compile_saga(saga).plan for coordination, saga in CHECKOUT_SAGAS.items()}
-CHOREOGRAPHED = "choreographed"
 SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}
 # Reached only while a process takes over an unfinished saga, so they need a second crash.
 TAKEOVER_FAILPOINTS = ("saga.before-write:TakenOver", "saga.after-write:TakenOver")

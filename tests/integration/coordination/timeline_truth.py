@@ -10,8 +10,8 @@ from dockyard import ActionLabels
 from inventory.checkout_step import LABELS as INVENTORY_LABELS
 from payment.checkout_step import LABELS as PAYMENT_LABELS
 from shipping.checkout_step import LABELS as SHIPPING_LABELS
-from shop.checkout_steps import STEPS
 from shop.money import Money
+from tests.support.shop_topics import get_choreography
 
 # Takes a service, a query and its arguments.
 Query = Callable[..., list[tuple[Any, ...]]]
@@ -42,7 +42,7 @@ def find_untruths(timeline: Mapping[str, Any], coordination: str, rows: Query) -
         untruths += _compare_effects(timeline, service, expected)
         # A prepared transaction that is rolled back leaves no row to compare with.
         if coordination != "twophase" or service == "payment":
-            untruths += _compare_undo(timeline, service, facts)
+            untruths += _compare_undo(timeline, service, facts, coordination)
     return untruths
 
 
@@ -82,14 +82,15 @@ def _compare_effects(timeline: Mapping[str, Any], service: str, expected: list[s
         yield f"the saga log repeats effects of {service}: {repeated}"
 
 
-def _compare_undo(timeline: Mapping[str, Any], service: str, facts: Facts) -> Iterator[str]:
+def _compare_undo(timeline: Mapping[str, Any], service: str, facts: Facts, coordination: str) -> Iterator[str]:
     """Check what the coordinator says about undoing a step: in its log, its messages and its list of steps."""
-    (event,) = (step.compensated.__name__ for step in STEPS if step.action.participant == service)
+    steps = get_choreography().steps if coordination == "choreographed" else ()
+    events = [step.compensated.__name__ for step in steps if step.action.participant == service]
     for entry in timeline["entries"]:
         is_logged = (entry["service"], entry["kind"]) == (service, "log") and LOGGED_UNDO.fullmatch(
             entry["description"]
         )
-        if (is_logged or event in entry["description"]) and not facts.is_undone:
+        if (is_logged or any(event in entry["description"] for event in events)) and not facts.is_undone:
             yield f"the timeline says '{entry['description']}', but {service} has undone nothing"
     for step in timeline["steps"]:
         if step["service"] == service and step["had_effect"] not in {None, facts.is_undone}:

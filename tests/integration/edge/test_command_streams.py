@@ -32,9 +32,9 @@ from dockyard.saga.definition import RemoteActivity
 from dockyard.saga.remote_participant import RemoteParticipant
 from dockyard.saga.step_invoker import ActivityAttempt
 from dockyard.telemetry import metrics
+from dockyard.testing.fault_proxy import FaultProxy
 from dockyard.timeouts import FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
-from lab.drill.fault_proxy import FaultProxy
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
 from tests.support.participant_commands import make_command

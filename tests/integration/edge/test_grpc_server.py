@@ -42,8 +42,8 @@ from dockyard.network.sockets import (
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import current_traceparent, save_context
+from dockyard.testing.fault_proxy import FaultProxy
 from dockyard.timeouts import FixedTimeouts
-from lab.drill.fault_proxy import FaultProxy
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
 from tests.support.tokens import allow_all

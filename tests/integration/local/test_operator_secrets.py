@@ -46,7 +46,7 @@ def test_a_redis_login_is_kept_with_a_warning(tmp_path: Path, url: str, capsys: 
 
     print_redis_users(tmp_path, sentinel=True)
     commands, warning = capsys.readouterr()
-    assert "-cart reset" in commands and "default" not in commands
+    assert "-shipping reset" in commands and "default" not in commands
     assert "no Redis user is defined for order," in warning
 
 
@@ -60,13 +60,17 @@ def test_database_urls_get_the_tls_options_of_the_admin_url_but_not_its_identity
 
 
 def test_entries_of_the_target_file_are_kept(tmp_path: Path) -> None:
-    cart = {"host": "shop", "http_port": 1, "grpc_port": 2, "note": "a tunnel"}
+    shipping = {"host": "shop", "http_port": 1, "grpc_port": 2, "note": "a tunnel"}
     url = "postgresql://me:key@standby/orders"
-    written = {"note": "staging", "services": {"cart": cart}, "database_urls": {"order": url}}
+    written = {"note": "staging", "services": {"shipping": shipping}, "database_urls": {"order": url}}
     path = write(tmp_path / "tools/target.json", json.dumps(written))
     create_all(tmp_path)
     target = json.loads(path.read_text())
-    assert (target["database_urls"]["order"], target["services"]["cart"], target["note"]) == (url, cart, "staging")
+    assert (target["database_urls"]["order"], target["services"]["shipping"], target["note"]) == (
+        url,
+        shipping,
+        "staging",
+    )
 
 
 def test_lines_appended_to_the_redis_configuration_are_kept(tmp_path: Path) -> None:
@@ -81,10 +85,10 @@ def test_lines_appended_to_the_redis_configuration_are_kept(tmp_path: Path) -> N
 @pytest.mark.parametrize("name", ["tls/tls.crt", "tls/tls.key", "tls/ca.crt", "auth_development_key"])
 def test_another_certificate_or_key_is_not_replaced(tmp_path: Path, name: str) -> None:
     other_ca = "".join(issue_certificate(create_ca(), ["company"]))
-    certificate, key = issue_certificate(other_ca, ["cart"])
+    certificate, key = issue_certificate(other_ca, ["shipping"])
     bundle = extract_ca_certificate(create_ca()) + extract_ca_certificate(other_ca)
     text = {"tls/tls.crt": certificate, "tls/tls.key": key, "tls/ca.crt": bundle}.get(name, ISSUER.public_key)
-    path = write(tmp_path / "cart" / name, text)
+    path = write(tmp_path / "shipping" / name, text)
     with pytest.raises(HostEnvironmentError, match=r"did not issue|does not match"):
         create_all(tmp_path)
     assert path.read_text() == text

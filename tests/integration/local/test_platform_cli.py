@@ -125,13 +125,13 @@ def read_command_line(pid: int) -> bytes:
 @pytest.mark.sweep
 @pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: reads /proc")
 def test_only_first_starts_without_an_own_environment_are_forked(home: Path) -> None:
-    services = {**SHOP.services, "cart": replace(SHOP.services["cart"], environ={"PYTHONHASHSEED": "1"})}
+    services = {**SHOP.services, "shipping": replace(SHOP.services["shipping"], environ={"PYTHONHASHSEED": "1"})}
     system = replace(SHOP, services=services)
     platform = LocalPlatform.open(home)
-    platform.up(PlatformOptions(private_port_offset(), ("psp", "cart"), fork_at_startup=True, system=system))
+    platform.up(PlatformOptions(private_port_offset(), ("psp", "shipping"), fork_at_startup=True, system=system))
     try:
         assert b"detached_supervisor" in read_command_line(platform.pid("psp"))
-        assert read_command_line(platform.pid("cart")).endswith(b"dockyard\0cart\0")
+        assert read_command_line(platform.pid("shipping")).endswith(b"dockyard\0shipping\0")
         assert read_command_line(platform.restart("psp")).endswith(b"dockyard\0psp\0")
     finally:
         platform.down()

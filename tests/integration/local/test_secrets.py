@@ -21,7 +21,7 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.database_provisioning import provision_databases
 from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
-from lab.shop_audit import audit_databases
+from shop_cli.audit.report import audit_databases
 from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
 from tests.support.shop_system import SERVICES, SHOP, migrations_of
 from tests.support.temp_databases import RUN_ID, TempDatabaseManager
@@ -48,7 +48,7 @@ def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Pa
     SecretsDirectory(directory, SHOP).generate(address, "127.0.0.1:1")
     rewrite(directory / "postgres" / "admin_url", administrator.url)
     for path in (*directory.glob("*/database*_url"), directory / "tools" / "target.json"):
-        rewrite(path, path.read_text().replace("shop_", NAME_PREFIX).replace("dockyard_", NAME_PREFIX))
+        rewrite(path, path.read_text().replace(f"{SHOP.name}_", NAME_PREFIX).replace("dockyard_", NAME_PREFIX))
     owners = [url.read_text() for url in directory.glob("*/database_url")]
     yield directory
     administrator.run_sync(administrator.drop_with_roles([*owners, *target_database_urls(directory).values()]))

@@ -4,6 +4,7 @@ import pytest_asyncio
 
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.integration.order.operator_harness import Operator, open_operator
 
 
 @pytest_asyncio.fixture
@@ -17,3 +18,14 @@ async def replica(orders: OrderHarness) -> AsyncIterator[OrderHarness]:
     """Provide a test harness for a second order service replica on the same database as the first."""
     async with open_orders(orders.url, second=True) as replica:
         yield replica
+
+
+@pytest_asyncio.fixture
+async def url(make_database: DatabaseFactory) -> str:
+    return await make_database("order", MIGRATIONS)
+
+
+@pytest_asyncio.fixture
+async def operator(make_database: DatabaseFactory) -> AsyncIterator[Operator]:
+    async with open_operator(make_database) as operator:
+        yield operator

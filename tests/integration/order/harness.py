@@ -17,13 +17,15 @@ import order.main
 from dockyard import DockyardError, Repository, Service
 from dockyard.clock import Clock
 from dockyard.telemetry.tracing import restore_context, use_context
-from lab.load.order_generator import LIFTED_ORDER_LIMITS
-from order.domain import CHOREOGRAPHED, Address, Order, OrderLine, OrderRequest
+from order.domain import Order, OrderRequest
 from order.service import OrderSettings
-from shop.checkout_steps import PARTICIPANTS
+from shop.checkout import PARTICIPANTS
+from shop.orders import Address, OrderLine
 from tests.integration.edge.servers import closed_port
 from tests.support import kept_connections
+from tests.support.shop_parts import ALL_MODES, ORCHESTRATED
 from tests.support.shop_settings import PUBLIC_KEY
+from tests.support.shop_system import LIFTED_ORDER_LIMITS
 from tests.support.tokens import ISSUER, PEER_SECRET, called_by
 from tests.support.waiting import until
 
@@ -57,7 +59,7 @@ class OrderHarness:
         self.service: Service[OrderSettings] = package.service.service
         self.repository: Repository[Order] = package.service.orders
 
-    async def place(self, coordination: str = CHOREOGRAPHED, *skus: str, customer_id: str = "ada") -> str:
+    async def place(self, coordination: str = ORCHESTRATED, *skus: str, customer_id: str = "ada") -> str:
         """Store an order for two of each product, without admission control, and return its id."""
         handlers, order_id = self.package.write.commands, self.service.context.ids.new("ord")
         request = OrderRequest(
@@ -145,6 +147,7 @@ async def open_orders(
     with closed_port() as port:
         defaults: dict[str, Any] = {
             **LIFTED_ORDER_LIMITS,
+            "coordination_modes": ALL_MODES,
             "rate_limit_per_10s": 100_000,
             "auth_development_key": ISSUER.public_key,
             "database_url": url,

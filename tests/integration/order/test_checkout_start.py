@@ -1,62 +1,34 @@
-"""Tests of what placing and deciding an order sets off: naive calls, messages and metrics."""
+"""Tests of what placing and deciding an order sets off: messages and metrics."""
 
 from collections import Counter
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any
 
-import pytest
 from prometheus_client import REGISTRY
 
-from dockyard import DockyardError, RejectedError, UnavailableError
 from dockyard.db import find_schema_differences
-from order.checkout import naive
-from order.checkout.coordinator import sagas
-from order.domain import NAIVE, TCC, Order
+from order.domain import Order
 from order.models import Base
 from order.write.publishing import ORDER_DURATION_SECONDS
 from shop.topics import ORDERS
 from tests.integration.order.harness import MIGRATIONS, OrderHarness
 from tests.support.event_delivery import read_outbox
-
-
-@pytest.mark.parametrize(
-    ("error", "calls", "status"),
-    [
-        (None, ["deduct-stock", "charge", "book-shipment"], "confirmed"),
-        (RejectedError("no", code="card-declined"), ["deduct-stock", "charge"], "rejected card-declined"),
-        (UnavailableError("down"), ["deduct-stock", "charge"], "pending"),
-    ],
-)
-async def test_a_naive_checkout_neither_retries_nor_compensates(
-    orders: OrderHarness, monkeypatch: pytest.MonkeyPatch, error: DockyardError | None, calls: list[str], status: str
-) -> None:
-    called: list[str] = []
-
-    async def call(action: Any, _order_id: str, request: Any) -> None:
-        called.append(action.name)
-        assert action.name != "charge" or request.amount.minor_units == 2 * 4900
-        if error and action.name == "charge":
-            raise error
-
-    monkeypatch.setattr(sagas, "call", call)
-    order_id = await orders.place(NAIVE)
-    await naive.queue().drain()
-    assert (called, await orders.status(order_id)) == (calls, status)
+from tests.support.shop_parts import ORCHESTRATED
 
 
 async def test_an_order_is_published_without_personal_data_and_counted(orders: OrderHarness) -> None:
     def read_metrics() -> list[float]:
-        placed = REGISTRY.get_sample_value("dockyard_orders_placed_total", {"coordination": TCC})
-        decided = {"coordination": TCC, "outcome": "confirmed"}
+        placed = REGISTRY.get_sample_value("dockyard_orders_placed_total", {"coordination": ORCHESTRATED})
+        decided = {"coordination": ORCHESTRATED, "outcome": "confirmed"}
         return [placed or 0, REGISTRY.get_sample_value("dockyard_order_duration_seconds_count", decided) or 0]
 
     before = read_metrics()
-    order_id = await orders.place(TCC)
+    order_id = await orders.place(ORCHESTRATED)
     await orders.confirm(order_id)
     await orders.cancel(order_id)
     (key, placed), (_, confirmed) = await read_outbox(orders.service, ORDERS)
-    assert (key, placed.total.minor_units, placed.card, placed.HasField("ship_to")) == (order_id, 9800, "", False)
+    assert (key, placed.total.minor_units) == (order_id, 9800)
+    assert "tok_ok" not in str(placed) and "Quay 1" not in str(placed)
     assert (confirmed.DESCRIPTOR.name, confirmed.order_id) == ("OrderConfirmed", order_id)
     assert read_metrics() == [count + 1 for count in before]
 
@@ -73,7 +45,9 @@ CHANGES: dict[str, Callable[[Order, datetime], object]] = {
 
 def count_durations() -> Counter[str]:
     samples = [sample for family in ORDER_DURATION_SECONDS.collect() for sample in family.samples]
-    counts = [sample for sample in samples if sample.name.endswith("_count") and sample.labels["coordination"] == TCC]
+    counts = [
+        sample for sample in samples if sample.name.endswith("_count") and sample.labels["coordination"] == ORCHESTRATED
+    ]
     return Counter({sample.labels["outcome"]: int(sample.value) for sample in counts})
 
 
@@ -89,7 +63,7 @@ async def test_the_duration_of_every_order_is_measured_exactly_once(orders: Orde
     }
     for history, outcome in outcomes.items():
         before = count_durations()
-        order_id = await orders.place(TCC)
+        order_id = await orders.place(ORCHESTRATED)
         async with orders.service.transaction() as tx:
             order = await tx.load(Order, order_id)
             for change in history.split():

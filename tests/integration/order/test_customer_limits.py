@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from datetime import timedelta
+from itertools import cycle, islice
 
 import pytest
 from prometheus_client import REGISTRY
@@ -10,7 +11,7 @@ from dockyard import DockyardError
 from dockyard.admin.repair_rules import COMPENSATED_BY_OPERATOR
 from dockyard.admin.saga_timeline import FORCE_CLOSED
 from dockyard.saga.log_entries import FaultKind
-from order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC, Order
+from order.domain import COORDINATIONS, ORCHESTRATED, Order
 from order.limits.customers import lock_customer
 from payment.domain import CHARGE_BLOCKED
 from payment.provider import DECLINE_CODES, REQUEST_REJECTED
@@ -18,6 +19,7 @@ from tests.conftest import DatabaseFactory
 from tests.integration.order.api_harness import ADDRESS, open_api
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.support.running_service import describe, together
+from tests.support.shop_parts import TCC
 from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 
 UNFINISHED, FAILED = "too-many-unfinished-orders", "too-many-failed-orders"
@@ -43,8 +45,9 @@ async def reject(orders: OrderHarness, order_id: str, reason: str, *, after_wait
 
 
 async def test_concurrent_orders_on_two_replicas_stop_exactly_at_the_limit(orders: OrderHarness) -> None:
+    modes = islice(cycle(COORDINATIONS), 15)
     async with open_orders(orders.url, second=True, **DEFAULT_ORDER_LIMITS) as replica:
-        outcomes = await together(*(one.place(mode) for mode in COORDINATIONS * 3 for one in (orders, replica)))
+        outcomes = await together(*(one.place(mode) for mode in modes for one in (orders, replica)))
     assert sorted(map(describe, outcomes)) == ["done"] * 5 + [UNFINISHED] * 25
     assert len(await orders.rows("SELECT FROM dockyard.event_streams")) == 5
 
@@ -69,6 +72,7 @@ async def test_a_replay_is_answered_and_a_refused_key_stays_free(orders: OrderHa
         assert (await api.grpc.place("sixth")).status == "pending"
 
 
+@pytest.mark.needs(TCC)
 async def test_every_kind_of_failure_counts_until_it_expires(orders: OrderHarness) -> None:
     for reason in ("card-declined", "insufficient-funds", "unknown-card", "confirmation-required", "zone-not-served"):
         await reject(orders, await orders.place(), reason)
@@ -134,5 +138,5 @@ async def test_rejections_that_the_customer_did_not_cause_do_not_count(orders: O
         FORCE_CLOSED,
     ) * 2:
         await reject(orders, await orders.place(), reason)
-        await orders.place(CHOREOGRAPHED, "unicorn")
+        await orders.place(ORCHESTRATED, "unicorn")
     assert await try_to_place(orders, 6) == ["done"] * 5 + [UNFINISHED]

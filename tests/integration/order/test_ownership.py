@@ -4,12 +4,14 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import httpx
+import msgspec
 import pytest
 import pytest_asyncio
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from dockyard import DockyardError, InvalidRequestError
 from dockyard.grpc.client import call_unary
+from dockyard.saga.log_entries import Parked, Started
 from order.domain import Order
 from shop.order.v1 import order_pb2 as pb
 from shop.order.v1 import products_pb2, products_pb2_grpc
@@ -153,7 +155,7 @@ async def test_a_request_cannot_name_a_customer_or_a_price(api: OrderApi) -> Non
 
 async def test_the_subjects_of_real_providers_are_customer_ids(orders: OrderHarness, api: OrderApi) -> None:
     for subject in ("0b9c2f6e-6f0e-4c53-9d3a-5a1d7c0e2b41", "auth0|123", "ada.o'neil+shop@example.com", "x" * 255):
-        order_id = (await post_order(api, subject, coordination="choreographed")).json()["order_id"]
+        order_id = (await post_order(api, subject)).json()["order_id"]
         await orders.project()
         page = await grpc_client(api, subject).stub.ListOrders(pb.ListOrdersRequest(customer_id=subject))
         assert [(order.order_id, order.customer_id) for order in page.orders] == [(order_id, subject)]
@@ -182,8 +184,12 @@ async def test_only_products_are_read_without_a_token(api: OrderApi) -> None:
 
 async def test_only_staff_see_the_text_of_internal_errors(orders: OrderHarness, api: OrderApi) -> None:
     error, parked, rejected = "cannot connect to db7.internal", await orders.place(), await orders.place()
-    park = "UPDATE dockyard.tracked_choreographies SET status = 'parked', parked_reason = $2 WHERE transaction_id = $1"
+    park = "UPDATE dockyard.sagas SET status = 'parked', parked_reason = $2 WHERE saga_id = $1"
     await orders.rows(park, parked, error)
+    for seq, entry in enumerate((Started(), Parked(error)), start=1):
+        encoded = msgspec.json.encode(entry).decode()
+        await orders.rows("INSERT INTO dockyard.saga_log VALUES ($1, $2, now(), $3)", parked, seq, encoded)
+
     async with orders.service.transaction() as tx:
         order = await tx.load(Order, rejected)
         order.abort_checkout("unavailable", error, tx.now)

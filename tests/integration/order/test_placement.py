@@ -1,4 +1,4 @@
-"""Tests of placing an order in unusual conditions: late retries, cancelled requests, hanging reads and full queues."""
+"""Tests of placing an order in unusual conditions: late retries, cancelled requests and hanging reads."""
 
 import asyncio
 from contextlib import suppress
@@ -12,12 +12,11 @@ from dockyard.handlers.executor import Executor
 from dockyard.idempotency.key_purge import start_key_purge
 from dockyard.resilience import WorkOutcome
 from order.api import ordering
-from order.checkout import naive
-from order.checkout.coordinator import sagas
-from order.domain import NAIVE, ORCHESTRATED, Order, OrderLine, OrderRequest, OrderStatus
+from order.domain import ORCHESTRATED, Order, OrderRequest, OrderStatus
 from order.limits import admission
 from order.service import OrderSettings
 from order.write.commands import place_order
+from shop.orders import OrderLine
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import ADDRESS, MIGRATIONS, OrderHarness, open_orders
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
@@ -122,16 +121,3 @@ async def test_the_last_known_state_is_returned_if_the_reload_after_a_wait_hangs
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         placed = await place("key", wait_seconds=0.01)
     assert (placed.status, reloading.is_set()) == (OrderStatus.PENDING, True)
-
-
-async def test_naive_checkouts_beyond_the_queue_size_stay_pending(
-    make_database: DatabaseFactory, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    released = asyncio.Event()
-    monkeypatch.setattr(sagas, "call", lambda *_arguments: released.wait())
-    async with open_orders(await make_database("order", MIGRATIONS), sagas_in_flight_max=1) as orders:
-        accepted = 1 + naive.QUEUE_SIZE_FACTOR
-        order_ids = [await orders.place(NAIVE) for _ in range(accepted + 1)]
-        released.set()
-        await naive.queue().drain()
-        assert [await orders.status(order_id) for order_id in order_ids] == ["confirmed"] * accepted + ["pending"]

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 import pytest_asyncio
 
-from order.domain import TCC, Order
+from order.domain import Order
 from order.read.projection import order_view
 from order.schemas import OrderOut
 from shop.events.v1.events_pb2 import ShipmentDispatched
@@ -22,6 +22,7 @@ from tests.integration.order.harness import (
     open_orders,
 )
 from tests.support.event_delivery import deliver
+from tests.support.shop_parts import ORCHESTRATED
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 WAIT_SECONDS = 60
@@ -207,7 +208,7 @@ async def test_wait_timeout_starts_when_the_request_arrives(make_database: Datab
 
 
 async def test_read_model_equals_the_events_before_and_after_a_rebuild(orders: OrderHarness, api: OrderApi) -> None:
-    order_ids = [await orders.place(TCC, sku) for sku in ("lamp", "lamp", "lamp", "unknown")]
+    order_ids = [await orders.place(ORCHESTRATED, sku) for sku in ("lamp", "lamp", "lamp", "unknown")]
     await orders.project()
     shipped, cancelled = order_ids[:2]
     for order_id in (shipped, cancelled):
@@ -230,7 +231,7 @@ async def test_read_model_equals_the_events_before_and_after_a_rebuild(orders: O
 
 
 async def test_version_1_of_cancel_rejected_is_still_readable(orders: OrderHarness) -> None:
-    order_id = await orders.place(TCC)
+    order_id = await orders.place(ORCHESTRATED)
     await orders.confirm(order_id)
     await orders.cancel(order_id)
     await orders.rows(

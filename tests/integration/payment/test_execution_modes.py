@@ -1,28 +1,19 @@
-"""Tests of the payment service under TCC, two-phase commit and choreography, against the provider simulator."""
+"""Tests of the payment service under TCC and two-phase commit, against the provider simulator."""
 
 import httpx
 import pytest
 
 from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
-from payment.checkout_step import charge
 from payment.domain import derive_payment_id
-from payment.main import service
-from payment.service import MIGRATIONS
-from shop.events.v1 import events_pb2
-from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
-from shop.topics import CHECKOUTS
-from tests.conftest import DatabaseFactory
-from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
+from tests.integration.payment.api_harness import PaymentApiClients
 from tests.integration.payment.test_api import (
-    EUR_49,
     build_command,
     execute_batch,
     provider_net_amounts,
     retry_until_finished,
 )
-from tests.support.event_delivery import deliver, read_outbox
 from tests.support.participant_commands import CONFIRM, DO, UNDO, fetch_trail
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -181,27 +172,3 @@ async def test_the_trail_of_an_authorisation(
         ["card authorised", "authorisation voided"],
         [("funds held on the card", True)],
     )
-
-
-# Choreography.
-
-
-async def test_checkout_events_charge_and_refund(make_database: DatabaseFactory, psp: httpx.AsyncClient) -> None:
-    def stock_deducted(order_id: str, card: str, total: kernel_pb2.Money = EUR_49) -> tuple[str, object]:
-        checkout = events_pb2.Checkout(order_id=order_id, customer_id="ada", total=total, card=card)
-        return order_id, events_pb2.StockDeducted(checkout=checkout)
-
-    async with serve_payment(await make_database("payment", MIGRATIONS), str(psp.base_url), recovery_min_age_seconds=0):
-        free = stock_deducted("o3", "tok_ok", kernel_pb2.Money(currency="EUR"))
-        await deliver(service, CHECKOUTS, stock_deducted("o1", "tok_ok"), stock_deducted("o2", "tok_declined"), free)
-        await charge.recover()
-        events = dict(await read_outbox(service, CHECKOUTS))
-        assert (events["o1"].payment_id, events["o1"].checkout.card) == (derive_payment_id("o1", "charge"), "")
-        assert (events["o2"].code, events["o3"].code) == ("card-declined", "invalid-request")
-        assert await provider_net_amounts(psp) == [4900]
-
-        await deliver(service, CHECKOUTS, ("o1", events_pb2.ShipmentRejected(order_id="o1", code="no-capacity")))
-        await charge.recover()
-        _, refunded = (await read_outbox(service, CHECKOUTS))[-1]
-        assert (type(refunded), refunded.code) == (events_pb2.PaymentRefunded, "no-capacity")
-        assert await provider_net_amounts(psp) == [0]

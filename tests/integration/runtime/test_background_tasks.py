@@ -22,12 +22,13 @@ from dockyard.process.background_tasks import BackgroundTask, SupervisedTask, as
 from dockyard.process.restart_policy import RestartPolicy
 from dockyard.service.serve import ServiceComponents, load_definition
 from shop.service_names import PARTICIPANTS
-from shop.topics import TOPICS
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.support.server_processes import NAMESPACE
+from tests.support.shop_parts import remaining
 from tests.support.shop_settings import PRIVATE_KEY, PUBLIC_KEY
 from tests.support.shop_system import SERVICES, migrations_of
+from tests.support.shop_topics import list_topics
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -35,7 +36,7 @@ IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max
 INJECTION_DELAY_SECONDS = 0.01
 # For each service: its gRPC peers. The addresses point to a closed port, so
 # the gRPC clients raise real errors too.
-SERVICE_CASES: dict[str, Any] = {"order": PARTICIPANTS, "cart": ("order",), **dict.fromkeys(PARTICIPANTS, ("order",))}
+SERVICE_CASES: dict[str, Any] = {"order": PARTICIPANTS, **dict.fromkeys(remaining("cart", *PARTICIPANTS), ("order",))}
 
 
 def client_errors() -> list[BaseException]:
@@ -183,8 +184,8 @@ async def test_relays_and_consumers_match_the_declared_topics(make_database: Dat
                 owners = [getattr(inspect.unwrap(target), "__self__", None) for target in components.background_tasks]
                 sources |= {owner._source for owner in owners if isinstance(owner, OutboxRelay)}
                 groups |= {owner._group for owner in owners if isinstance(owner, Consumer)}
-    assert sources == {source for topic in TOPICS for source in topic.publishers}
-    assert groups == {topic.consumer_group(name) for topic in TOPICS for name in topic.subscribers}
+    assert sources == {source for topic in list_topics() for source in topic.publishers}
+    assert groups == {topic.consumer_group(name) for topic in list_topics() for name in topic.subscribers}
 
 
 def test_every_service_is_covered() -> None:

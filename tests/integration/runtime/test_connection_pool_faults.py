@@ -14,7 +14,7 @@ from sqlalchemy import text
 from dockyard.db import database as databases
 from dockyard.db.database import Database
 from dockyard.errors import StartupError, UnavailableError
-from lab.drill.fault_proxy import FaultProxyNetwork
+from dockyard.testing.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.support.pgbouncer import pgbouncer

@@ -18,7 +18,7 @@ from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, OverloadedError, UnavailableError
 from dockyard.telemetry import metrics
-from lab.drill.fault_proxy import FaultProxyNetwork
+from dockyard.testing.fault_proxy import FaultProxyNetwork
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS

@@ -14,9 +14,8 @@ from shipping.commands import Dispatch, dispatch
 from shipping.main import service
 from shipping.models import Base
 from shop.actions import BOOK_SHIPMENT
-from shop.events.v1 import events_pb2 as events
 from shop.shipping.v1.shipping_pb2 import BookShipment
-from shop.topics import CHECKOUTS, SHIPMENTS
+from shop.topics import SHIPMENTS
 from tests.integration.shipping.harness import (
     TOTAL_CAPACITY,
     address,
@@ -28,7 +27,7 @@ from tests.integration.shipping.harness import (
     set_capacity,
     status,
 )
-from tests.support.event_delivery import deliver, read_outbox
+from tests.support.event_delivery import read_outbox
 from tests.support.running_service import RunningService, describe, together
 
 IMMEDIATE, RESERVE, PREPARE = ExecutionMode.IMMEDIATE, ExecutionMode.RESERVE, ExecutionMode.PREPARE
@@ -178,19 +177,3 @@ async def test_cancel_locks_the_zone_before_its_day_as_a_booking_does(shipping: 
         group.create_task(cancel(shipping, "t1"))
         await shipping.wait_for_lock_waiter()
         await shipping.rows("SELECT FROM capacity_days FOR UPDATE NOWAIT")
-
-
-async def test_choreographed_checkout_books_rejects_and_cancels(shipping: RunningService) -> None:
-    def charged(order_id: str, zone: str) -> tuple[str, events.PaymentCharged]:
-        return order_id, events.PaymentCharged(checkout=events.Checkout(order_id=order_id, ship_to=address(zone)))
-
-    await deliver(service, CHECKOUTS, charged("o1", "DE"), charged("o2", "AQ"))
-    await deliver(service, CHECKOUTS, ("o1", events.CheckoutAborted(order_id="o1", code="customer-request")))
-
-    published = await read_outbox(service, CHECKOUTS)
-    assert [(key, type(event).__name__, getattr(event, "code", "")) for key, event in published] == [
-        ("o1", "ShipmentBooked", ""),
-        ("o2", "ShipmentRejected", "zone-not-served"),
-        ("o1", "ShipmentCancelled", "customer-request"),
-    ]
-    assert await status(shipping, "o1") == "cancelled"

@@ -42,7 +42,7 @@ MUTANTS = (
         "services/cart/handlers.py",
         "raise already_ordered_error(order_id)",
         "pass",
-        ("tests/e2e/test_carts.py::test_only_the_checkout_that_ordered_a_cart_succeeds_again",),
+        ("tests/e2e/cart/test_carts.py::test_only_the_checkout_that_ordered_a_cart_succeeds_again",),
     ),
     Mutant(
         "a dispatched shipment is cancelled",

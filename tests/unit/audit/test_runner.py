@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from lab.shop_audit import AuditReport
 from shop_cli.audit.records import (
     AuditRecords,
     CheckoutRecord,
@@ -12,6 +11,7 @@ from shop_cli.audit.records import (
     PaymentRecord,
     ShipmentRecord,
 )
+from shop_cli.audit.report import AuditReport
 from shop_cli.audit.rules import FindingsAccumulator
 from shop_cli.audit.transaction_index import GuaranteeViolation
 

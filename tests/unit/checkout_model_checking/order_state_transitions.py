@@ -13,8 +13,9 @@ from typing import NamedTuple
 from dockyard import ConflictError, RejectedError
 from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga.definition import Decision
-from order.domain import ORCHESTRATED, Address, Order, OrderLine, OrderRequest, OrderStatus, PaymentConfirmation
+from order.domain import ORCHESTRATED, Order, OrderRequest, OrderStatus, PaymentConfirmation
 from shop.money import Money
+from shop.orders import Address, OrderLine
 
 AT = datetime(2024, 5, 17, tzinfo=UTC)
 REQUEST = OrderRequest("ada", (OrderLine("lamp", 1),), Address("Ada", "Quay 1", "Hamburg", "20095", "DE"), ORCHESTRATED)

@@ -7,8 +7,6 @@ from dockyard.saga.builder import compile_saga
 from dockyard.saga.definition import RemoteActivity, SagaPlan, Step, StepKind
 from order.checkout.cancellation import CANCELLATION
 from order.checkout.orchestrated import CHECKOUT
-from order.checkout.tcc import CHECKOUT_TCC
-from order.checkout.two_phase import CHECKOUT_TWO_PHASE
 from tests.unit.checkout_model_checking.network_model import PARTICIPANTS
 
 
@@ -41,6 +39,6 @@ def with_one_attempt(saga: SagaPlan) -> SagaPlan:
 
 
 ORCHESTRATED, TCC, TWO_PHASE = (
-    reduce_saga(compile_saga(saga).plan) for saga in (CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE)
+    reduce_saga(compile_saga(saga).plan) for saga in (CHECKOUT, CHECKOUT.as_tcc(parallel=True), CHECKOUT.as_two_phase())
 )
 CANCELLING = reduce_saga(compile_saga(CANCELLATION).plan)

@@ -8,9 +8,7 @@ from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga import state_machine
 from dockyard.saga.definition import SagaPlan, StepKind
 from dockyard.saga.state_machine import DoStepInstruction, ExecutorInstruction, SagaState
-from shop.checkout_steps import PARTICIPANTS
-from tests.unit.checkout_model_checking import choreography_model, order_state_transitions
-from tests.unit.checkout_model_checking.choreography_model import ChoreographyModel
+from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides
 from tests.unit.checkout_model_checking.coordinator_model_state import FaultBudget
 from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
@@ -40,7 +38,7 @@ def _cancels_without_logging(order: OrderState) -> tuple[OrderState, Coordinator
     return order, order_state_transitions.resolve(order)[1]
 
 
-def _expect_violation(run: Callable[[], object]) -> str:
+def expect_violation(run: Callable[[], object]) -> str:
     """Run a model check that must find a violation, then print and return its counterexample."""
     with pytest.raises(InvariantViolationError) as error:
         run()
@@ -124,45 +122,5 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
 def test_model_checker_detects_injected_bugs(
     saga: SagaPlan, budget: FaultBudget, rules: ProtocolOverrides, violation: str
 ) -> None:
-    counterexample = _expect_violation(lambda: explore(CoordinatorModel(saga, None, budget, rules)))
+    counterexample = expect_violation(lambda: explore(CoordinatorModel(saga, None, budget, rules)))
     assert counterexample.startswith(violation)
-
-
-@pytest.mark.parametrize(
-    ("budget", "behaviour", "violation"),
-    [
-        (choreography_model.ChoreographyFaultBudget(redeliveries=1), NO_BARRIER, "an effect happened twice"),
-        (choreography_model.ChoreographyFaultBudget(cancels=1), NO_SUSPENSION, "an action ran after its compensation"),
-        (
-            choreography_model.ChoreographyFaultBudget(deadlines=1),
-            NO_SUSPENSION,
-            "an action ran after its compensation",
-        ),
-    ],
-    ids=["without-barrier", "without-suspension-cancelled", "without-suspension-deadline"],
-)
-def test_model_checker_detects_injected_choreography_bugs(
-    budget: choreography_model.ChoreographyFaultBudget, behaviour: ParticipantBehaviour, violation: str
-) -> None:
-    counterexample = _expect_violation(lambda: explore(ChoreographyModel(budget, behaviour)))
-    assert counterexample.startswith(violation)
-
-
-@pytest.mark.parametrize("service", PARTICIPANTS)
-def test_a_checkout_never_ends_if_its_compensation_waits_behind_a_dead_letter(service: str) -> None:
-    budget = choreography_model.ChoreographyFaultBudget(deadlines=1, failures=1)
-    model = ChoreographyModel(budget, keeps_failed_trigger=service)
-
-    counterexample = _expect_violation(lambda: explore(model))
-
-    assert counterexample.startswith("no terminal state is reachable")
-    assert f"{service} makes a dead letter" in counterexample
-
-
-def test_a_checkout_with_a_skipped_trigger_never_ends_without_its_deadline() -> None:
-    model = ChoreographyModel(choreography_model.ChoreographyFaultBudget(skips=1))
-
-    counterexample = _expect_violation(lambda: explore(model))
-
-    assert counterexample.startswith("no terminal state is reachable")
-    assert "skips" in counterexample

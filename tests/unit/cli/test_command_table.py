@@ -57,7 +57,7 @@ def test_the_summaries_in_the_tables_match_the_commands() -> None:
 
 def test_the_names_in_the_plugin_exist() -> None:
     plugin = System.find().load_plugin()
-    for name in (plugin.seed, plugin.next_steps, plugin.playground, *plugin.secrets):
+    for name in filter(None, (plugin.seed, plugin.next_steps, plugin.playground, *plugin.secrets)):
         resolve_name(name)
 
 

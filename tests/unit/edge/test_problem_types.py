@@ -18,9 +18,10 @@ from dockyard.http.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHan
 from order.domain import OrderStatus
 from psp.domain import DECLINES, ChargeStatus
 from tests.architecture.source_files import callee_name, modules
+from tests.support.shop_system import SERVICES
 from tests.unit.edge.error_hierarchy_helpers import walk_subclasses
 
-TABLE_PATHS = ("libs/dockyard/http/problem_types.py", "libs/shop/problems.py")
+TABLE_PATHS = ("libs/dockyard/http/problem_types.py", "libs/shop/problems.py", "services/cart/problems.py")
 # These modules return error codes without raising a DockyardError.
 EDGE_MODULE_PATHS = (
     "libs/dockyard/http/problem_details.py",
@@ -69,6 +70,9 @@ def string_literals(source: ast.Module) -> Iterator[str]:
 
 @cache
 def all_raised_codes() -> list[tuple[str, str]]:
+    for service in SERVICES:
+        import_module(f"{service.package}.main")  # Documents the service's own codes.
+
     codes: list[tuple[str, str]] = []
     for path, source in modules("libs", "services"):
         if "code=" in ast.unparse(source) and not path.startswith(("libs/dockyard_cli/", "libs/shop")):
@@ -80,7 +84,7 @@ def all_raised_codes() -> list[tuple[str, str]]:
 def test_every_raised_code_has_a_problem_type() -> None:
     found = {code for code, _ in all_raised_codes()}
     assert {"out-of-stock", "unknown-card", "order-shipped", "provider-unreachable"} <= found
-    assert found - set(PROBLEM_TYPES) == set()
+    assert found - set(PROBLEM_TYPES) == set(), "explain these codes with `document_error`"
 
 
 def test_every_http_layer_code_has_a_problem_type() -> None:

@@ -41,7 +41,12 @@ def test_instances_at_adjacent_offsets_share_no_port() -> None:
 
 
 def test_order_service_gets_its_peer_addresses() -> None:
-    assert service_environ("order", SHOP, DATABASE, REDIS, "", PERSISTENT.at_offset(100)) == {
+    environ = service_environ("order", SHOP, DATABASE, REDIS, "", PERSISTENT.at_offset(100))
+    peers = json.loads(environ.pop("DOCKYARD_ORDER_PEERS"))
+
+    assert peers.keys() == set(PARTICIPANTS)
+    assert (peers["inventory"], peers["payment"]) == ("127.0.0.1:9213", "127.0.0.1:9212")
+    assert environ == {
         "DOCKYARD_ORDER_DATABASE_URL": DATABASE,
         "DOCKYARD_ORDER_REDIS_URL": REDIS,
         "DOCKYARD_ORDER_REDIS_NAMESPACE": "shop",
@@ -49,9 +54,6 @@ def test_order_service_gets_its_peer_addresses() -> None:
         "DOCKYARD_ORDER_GRPC_PORT": "9201",
         "DOCKYARD_ORDER_ADMIN_HTTP_PORT": "8221",
         "DOCKYARD_ORDER_INTERNAL_GRPC_PORT": "9211",
-        "DOCKYARD_ORDER_PEERS": json.dumps(
-            {"inventory": "127.0.0.1:9213", "payment": "127.0.0.1:9212", "shipping": "127.0.0.1:9214"}
-        ),
         "DOCKYARD_ORDER_CARD_PUBLIC_KEY": "public",
     }
 
@@ -79,7 +81,7 @@ def test_each_pair_of_peers_shares_its_own_secret() -> None:
     persistent = with_credentials(PERSISTENT, SHOP)
     environ = {name: service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in SERVICE_NAMES}
     secrets = json.loads(environ["order"]["DOCKYARD_ORDER_PEER_SECRETS"])
-    assert len(set(secrets.values())) == 3
+    assert len(set(secrets.values())) == len(PARTICIPANTS)
     for name in PARTICIPANTS:
         assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_PEER_SECRETS"]) == {"order": secrets[name]}
         assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_CALLERS"]) == ["order"]

@@ -24,8 +24,6 @@ from dockyard.saga.log_entries import AnyLogEntry, CancelRequested
 from dockyard.saga.state_machine import FORCED, SagaPhase, SagaState
 from order.checkout.cancellation import CANCELLATION
 from order.checkout.orchestrated import CHECKOUT
-from order.checkout.tcc import CHECKOUT_TCC
-from order.checkout.two_phase import CHECKOUT_TWO_PHASE
 from tests.unit.saga.model_checker import (
     DONE,
     PARKED,
@@ -50,9 +48,9 @@ def with_steps(saga: Saga[Any], *names: str) -> CompiledSaga:
 
 
 SMALL_CHECKOUT = with_steps(CHECKOUT, "place-order", "charge", "confirm-order")
-SMALL_TCC = with_steps(CHECKOUT_TCC, "place-order", "hold-stock", "decide-confirm", "confirm-stock")
+SMALL_TCC = with_steps(CHECKOUT.as_tcc(parallel=True), "place-order", "hold-stock", "decide-confirm", "confirm-stock")
 SMALL_TWO_PHASE = with_steps(
-    CHECKOUT_TWO_PHASE, "place-order", "prepare-stock", "prepare-payment", "decide-commit", "commit-stock"
+    CHECKOUT.as_two_phase(), "place-order", "prepare-stock", "prepare-payment", "decide-commit", "commit-stock"
 )
 SMALL_CANCELLATION = with_steps(CANCELLATION, "request-cancel", "cancel-booking", "refund", "mark-cancelled")
 

@@ -1,23 +1,13 @@
 """Tests of the order aggregate's rules."""
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 
 from dockyard import ConflictError, InvalidRequestError, RejectedError
-from order.domain import (
-    ABANDONED_AFTER_SECONDS,
-    Address,
-    Order,
-    OrderCancelled,
-    OrderConfirmed,
-    OrderLine,
-    OrderRejected,
-    OrderRequest,
-    OrderShipped,
-    OrderStatus,
-)
+from order.domain import Order, OrderCancelled, OrderConfirmed, OrderRejected, OrderRequest, OrderShipped, OrderStatus
 from shop.money import MINOR_UNITS_MAX, Money
+from shop.orders import Address, OrderLine
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
@@ -63,12 +53,16 @@ def test_an_order_that_cannot_be_priced_is_rejected_at_once(line: OrderLine, rea
 @pytest.mark.parametrize(
     ("lines", "coordination", "message"),
     [
-        ((), "tcc", "lines must have 1 to 100 items, not 0"),
-        (tuple(OrderLine(f"sku-{n}", 1) for n in range(101)), "tcc", "lines must have 1 to 100 items, not 101"),
-        ((OrderLine("lamp", 0),), "tcc", "lines.0.quantity"),
-        ((OrderLine("lamp", 10_001),), "tcc", "lines.0.quantity"),
-        ((LAMPS, LAMPS), "tcc", "lines.1.sku must not repeat lamp"),
-        ((OrderLine("../lamp", 1),), "tcc", "lines.0.sku"),
+        ((), "orchestrated", "lines must have 1 to 100 items, not 0"),
+        (
+            tuple(OrderLine(f"sku-{n}", 1) for n in range(101)),
+            "orchestrated",
+            "lines must have 1 to 100 items, not 101",
+        ),
+        ((OrderLine("lamp", 0),), "orchestrated", "lines.0.quantity"),
+        ((OrderLine("lamp", 10_001),), "orchestrated", "lines.0.quantity"),
+        ((LAMPS, LAMPS), "orchestrated", "lines.1.sku must not repeat lamp"),
+        ((OrderLine("../lamp", 1),), "orchestrated", "lines.0.sku"),
         ((LAMPS,), "unknown", "coordination must be one of"),
     ],
 )
@@ -111,18 +105,6 @@ def test_compensated_checkout_rejects_the_order_once_or_cancels_it_on_request() 
         order.close_unconfirmed("card-declined", "no", NOON)
     assert rejected.recorded_events[1:] == [OrderRejected("card-declined", "no", NOON)]
     assert cancelled.recorded_events[2:] == [OrderCancelled("too late", NOON)]
-
-
-def test_abandoned_naive_order_rejects_cancel_requests() -> None:
-    soon = NOON + timedelta(seconds=ABANDONED_AFTER_SECONDS)
-    late = soon + timedelta(seconds=1)
-    assert place(coordination="naive").request_cancel("changed my mind", soon)
-    assert place().request_cancel("changed my mind", late)
-    order = place(coordination="naive")
-    with pytest.raises(ConflictError, match="was abandoned"):
-        order.request_cancel("changed my mind", late)
-    order.confirm(NOON)
-    assert order.request_cancel("changed my mind", late)
 
 
 def test_a_rejected_cancellation_keeps_the_order_and_can_be_repeated() -> None:

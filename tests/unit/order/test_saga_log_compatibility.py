@@ -1,6 +1,6 @@
 """Tests that the shop can resume recorded saga logs.
 
-If a saga definition has to change, give it a new version, and keep the old one until all of its sagas have finished.
+They cover the format of the entries and of the input. `dockyard check` finds steps that change without a new version.
 `recorded_logs.jsonl` has one saga per line, copied from the tables `sagas` and `saga_log`. Once a version is
 released, do not change its lines.
 """
@@ -16,7 +16,8 @@ from dockyard.saga.log_entries import AnyLogEntry
 from dockyard.saga.state_machine import DoStepInstruction, UndoStepInstruction, fold, next_instructions
 from order.checkout.coordinator import sagas
 
-RECORDED_LOGS = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
+LOG_FILES = sorted(Path(__file__).parent.rglob("recorded_logs.jsonl"))
+RECORDED_LOGS = [line for path in LOG_FILES for line in path.read_text().splitlines()]
 
 
 class RecordedSagaLog(msgspec.Struct):

@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bshop/events/v1/events.proto\x12\x0eshop.events.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"\x8a\x02\n\x0bOrderPlaced\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12#\n\x05lines\x18\x03 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12$\n\x05total\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12(\n\x07ship_to\x18\x05 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x14\n\x0c\x63oordination\x18\x06 \x01(\t\x12&\n\x02\x61t\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04\x63\x61rd\x18\x08 \x01(\t\x12\x13\n\x0b\x63\x61nnot_wait\x18\t \x01(\x08\"J\n\x0eOrderConfirmed\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Y\n\rOrderRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Z\n\x0eOrderCancelled\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"]\n\x0cOrderShipped\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"b\n\rProductListed\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x86\x01\n\x12ShipmentDispatched\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\r\n\x05label\x18\x04 \x01(\t\x12&\n\x02\x61t\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xc9\x01\n\x08\x43heckout\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12#\n\x05lines\x18\x03 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12$\n\x05total\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12(\n\x07ship_to\x18\x05 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0c\n\x04\x63\x61rd\x18\x06 \x01(\t\x12\x13\n\x0b\x63\x61nnot_wait\x18\x07 \x01(\x08\"c\n\rStockDeducted\x12*\n\x08\x63heckout\x18\x01 \x01(\x0b\x32\x18.shop.events.v1.Checkout\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"x\n\x0ePaymentCharged\x12*\n\x08\x63heckout\x18\x01 \x01(\x0b\x32\x18.shop.events.v1.Checkout\x12\x12\n\npayment_id\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"_\n\x0eShipmentBooked\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x94\x01\n\x0ePaymentPending\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x18\n\x10\x63onfirmation_url\x18\x02 \x01(\t\x12.\n\nexpires_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"h\n\rStockRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"j\n\x0fPaymentRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"k\n\x10ShipmentRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"j\n\x0f\x43heckoutAborted\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"l\n\x11ShipmentCancelled\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"j\n\x0fPaymentRefunded\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"h\n\rStockReturned\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestampb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bshop/events/v1/events.proto\x12\x0eshop.events.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"\xbd\x01\n\x0bOrderPlaced\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12#\n\x05lines\x18\x03 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12$\n\x05total\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12&\n\x02\x61t\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"J\n\x0eOrderConfirmed\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Y\n\rOrderRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Z\n\x0eOrderCancelled\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"]\n\x0cOrderShipped\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"b\n\rProductListed\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x86\x01\n\x12ShipmentDispatched\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\r\n\x05label\x18\x04 \x01(\t\x12&\n\x02\x61t\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestampb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,41 +34,17 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.events.v1.events_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ORDERPLACED']._serialized_start=110
-  _globals['_ORDERPLACED']._serialized_end=376
-  _globals['_ORDERCONFIRMED']._serialized_start=378
-  _globals['_ORDERCONFIRMED']._serialized_end=452
-  _globals['_ORDERREJECTED']._serialized_start=454
-  _globals['_ORDERREJECTED']._serialized_end=543
-  _globals['_ORDERCANCELLED']._serialized_start=545
-  _globals['_ORDERCANCELLED']._serialized_end=635
-  _globals['_ORDERSHIPPED']._serialized_start=637
-  _globals['_ORDERSHIPPED']._serialized_end=730
-  _globals['_PRODUCTLISTED']._serialized_start=732
-  _globals['_PRODUCTLISTED']._serialized_end=830
-  _globals['_SHIPMENTDISPATCHED']._serialized_start=833
-  _globals['_SHIPMENTDISPATCHED']._serialized_end=967
-  _globals['_CHECKOUT']._serialized_start=970
-  _globals['_CHECKOUT']._serialized_end=1171
-  _globals['_STOCKDEDUCTED']._serialized_start=1173
-  _globals['_STOCKDEDUCTED']._serialized_end=1272
-  _globals['_PAYMENTCHARGED']._serialized_start=1274
-  _globals['_PAYMENTCHARGED']._serialized_end=1394
-  _globals['_SHIPMENTBOOKED']._serialized_start=1396
-  _globals['_SHIPMENTBOOKED']._serialized_end=1491
-  _globals['_PAYMENTPENDING']._serialized_start=1494
-  _globals['_PAYMENTPENDING']._serialized_end=1642
-  _globals['_STOCKREJECTED']._serialized_start=1644
-  _globals['_STOCKREJECTED']._serialized_end=1748
-  _globals['_PAYMENTREJECTED']._serialized_start=1750
-  _globals['_PAYMENTREJECTED']._serialized_end=1856
-  _globals['_SHIPMENTREJECTED']._serialized_start=1858
-  _globals['_SHIPMENTREJECTED']._serialized_end=1965
-  _globals['_CHECKOUTABORTED']._serialized_start=1967
-  _globals['_CHECKOUTABORTED']._serialized_end=2073
-  _globals['_SHIPMENTCANCELLED']._serialized_start=2075
-  _globals['_SHIPMENTCANCELLED']._serialized_end=2183
-  _globals['_PAYMENTREFUNDED']._serialized_start=2185
-  _globals['_PAYMENTREFUNDED']._serialized_end=2291
-  _globals['_STOCKRETURNED']._serialized_start=2293
-  _globals['_STOCKRETURNED']._serialized_end=2397
+  _globals['_ORDERPLACED']._serialized_end=299
+  _globals['_ORDERCONFIRMED']._serialized_start=301
+  _globals['_ORDERCONFIRMED']._serialized_end=375
+  _globals['_ORDERREJECTED']._serialized_start=377
+  _globals['_ORDERREJECTED']._serialized_end=466
+  _globals['_ORDERCANCELLED']._serialized_start=468
+  _globals['_ORDERCANCELLED']._serialized_end=558
+  _globals['_ORDERSHIPPED']._serialized_start=560
+  _globals['_ORDERSHIPPED']._serialized_end=653
+  _globals['_PRODUCTLISTED']._serialized_start=655
+  _globals['_PRODUCTLISTED']._serialized_end=753
+  _globals['_SHIPMENTDISPATCHED']._serialized_start=756
+  _globals['_SHIPMENTDISPATCHED']._serialized_end=890
 # @@protoc_insertion_point(module_scope)

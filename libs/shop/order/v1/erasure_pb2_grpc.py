@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ErasureServiceStub:
-    """Erases a customer's addresses, account name and carts in all services. Amounts and ids are kept.
+    """Erases a customer's personal data in all services. Amounts and ids are kept.
     """
 
     def __init__(self, channel):
@@ -53,7 +53,7 @@ class ErasureServiceStub:
 
 
 class ErasureServiceServicer:
-    """Erases a customer's addresses, account name and carts in all services. Amounts and ids are kept.
+    """Erases a customer's personal data in all services. Amounts and ids are kept.
     """
 
     def EraseMe(self, request, context):
@@ -105,7 +105,7 @@ def add_ErasureServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ErasureService:
-    """Erases a customer's addresses, account name and carts in all services. Amounts and ids are kept.
+    """Erases a customer's personal data in all services. Amounts and ids are kept.
     """
 
     @staticmethod

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ErasureServiceStub:
-    """Erases a customer's addresses, account name and carts in all services. Amounts and ids are kept."""
+    """Erases a customer's personal data in all services. Amounts and ids are kept."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -44,7 +44,7 @@ class ErasureServiceStub:
 
 @_typing.type_check_only
 class ErasureServiceAsyncStub(ErasureServiceStub):
-    """Erases a customer's addresses, account name and carts in all services. Amounts and ids are kept."""
+    """Erases a customer's personal data in all services. Amounts and ids are kept."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     EraseMe: _aio.UnaryUnaryMultiCallable[_erasure_pb2.EraseMeRequest, _erasure_pb2.EraseMeResponse]  # type: ignore[assignment]
@@ -57,7 +57,7 @@ class ErasureServiceAsyncStub(ErasureServiceStub):
     """Returns one of the caller's erasures, or any with the scope `staff:customers`."""
 
 class ErasureServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Erases a customer's addresses, account name and carts in all services. Amounts and ids are kept."""
+    """Erases a customer's personal data in all services. Amounts and ids are kept."""
 
     @_abc_1.abstractmethod
     def EraseMe(
