@@ -84,4 +84,4 @@ document_error(
 )
 document_error("provider-unreachable", "The payment provider cannot be reached.", UnavailableError)
 document_error("refund-too-large", "The refund exceeds the remaining amount of the charge.", RejectedError)
-document_error("unknown-card", "The payment provider does not recognise the card.", FIX_CARD)
+document_error("unknown-card", "The payment provider does not recognise the card.", FIX_CARD, InvalidRequestError)

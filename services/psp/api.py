@@ -14,7 +14,7 @@ from opentelemetry import trace
 from pydantic import Field
 from starlette.types import Receive, Scope, Send
 
-from dockyard import IdempotencyKey, RejectedError, anonymous
+from dockyard import IdempotencyKey, InvalidRequestError, RejectedError, anonymous
 from dockyard.http import (
     RequestBody,
     ResponseBody,
@@ -28,6 +28,7 @@ from psp import confirmations, simulation, storage
 from psp.confirmations import ConfirmationRequestOut
 from psp.domain import (
     DECLINES,
+    UNKNOWN_CARD,
     CaptureOrVoidRequest,
     ChargeRequest,
     ChargeStatus,
@@ -201,6 +202,11 @@ async def charge(request: Request, body: ChargeIn, key: IdempotencyKey) -> Charg
         result = await simulation.charge(charge_request)
     except simulation.CardDeclinedError:
         return problem_response(402, *DECLINES[parse_card_kind(body.card_token)], request.scope)
+    except InvalidRequestError as error:
+        if error.code != UNKNOWN_CARD:
+            raise
+        # The message quotes the token, as a real provider's may. A raised error would be copied into the trace.
+        return problem_response(422, error.code, error.message, request.scope)
     if isinstance(result, ConfirmationRequestOut):
         return JSONResponse(result.model_dump(), 202)
     return DisconnectResponse() if result is None else ChargeOut.model_validate(result)

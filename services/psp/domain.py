@@ -174,8 +174,7 @@ def choose_behaviour(token: str, key: str, previous_attempts: int, may_ask_custo
         case "tok_stored_error" | "tok_forbidden":
             return _choose_lasting_failure(token, is_first=is_first)
         case _:
-            message = f"there is no card {token[:64]!r}"
-            raise InvalidRequestError(message, code=UNKNOWN_CARD, fields={"card_token": "must be a known test card"})
+            raise InvalidRequestError(f"there is no card {token[:64]!r}", code=UNKNOWN_CARD)
 
 
 def _choose_lasting_failure(token: str, *, is_first: bool) -> SimulatedBehaviour:

@@ -20,7 +20,6 @@ PRICE = {"minor_units": 1, "currency": "EUR"}
 PRODUCT = {"sku": "anvil", "name": "Anvil", "price": PRICE}
 GERMANY, USA = {"zone": "DE", "parcels_per_day": 1}, {"zone": "US", "parcels_per_day": 1}
 CARRIER = {"carrier_id": "auk", "name": "Auk", "zones": [GERMANY]}
-CHARGE = {"reference": "a", "amount_minor": 1, "currency": "EUR", "card_token": "tok_unknown"}
 NO_ZONE = {**SERVED_ADDRESS, "zone": ""}
 KEY, TRANSACTION = {"idempotency_key": "invalid"}, {"transaction_id": "invalid"}
 
@@ -43,7 +42,6 @@ def find_method(service: str, name: str) -> Any:
         ("inventory", "/v1/deductions", {"json": {"lines": [LAMP, LAMP]}}, "/body/lines/1/sku"),
         ("shipping", "/v1/carriers", {"json": CARRIER | {"zones": [USA, USA, GERMANY]}}, "/body/zones/1/zone"),
         ("payment", "/v1/accounts/ada/postings?page_token=AA", {}, "/query/page_token"),
-        ("psp", "/v1/charges", {"json": CHARGE}, "/body/card_token"),
     ],
 )
 def test_rest_responds_with_422_and_a_pointer(

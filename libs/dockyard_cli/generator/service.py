@@ -49,18 +49,26 @@ class NewService:
 
     def render(self, system: System, source: Path) -> dict[Path, str]:
         """Return the service's files, with its package in the directory `source`."""
-        root, package, api = Path(system.root), source / self.name, GRPC_APIS[self.role]
-        handlers = "commands" if self.role == COORDINATOR else _find_usual_name(source, "*/*_step.py", "saga_step")
+        root = Path(system.root)
+        package = source / self.name
+        api = GRPC_APIS[self.role]
+
+        # A new service names its files as its neighbours do.
         first_migration = _find_usual_name(source, "*/migrations/versions/v1_*.py", "v1_create_tables")
-        modules = ["models.py", "api.py"]
-        modules += ["saga.py"] if self.role == COORDINATOR else []
-        modules += ["grpc.py"] if self.grpc else []
+        if self.role == COORDINATOR:
+            handlers = "commands"
+            own_templates = {"commands.py": "commands.py", "saga.py": "saga.py"}
+        else:
+            handlers = _find_usual_name(source, "*/*_step.py", "saga_step")
+            own_templates = {f"{handlers}.py": "saga_step.py"}
+
+        modules = {"models.py": "models.py", **own_templates, "api.py": "api.py"}
+        if self.grpc:
+            modules["grpc.py"] = "grpc.py"
+
         templates = {
             **{package / module: f"service/{module}" for module in ("main.py", "service.py")},
-            **{package / module: f"{self.role}/{module}" for module in modules},
-            package / f"{handlers}.py": "coordinator/commands.py"
-            if self.role == COORDINATOR
-            else "participant/saga_step.py",
+            **{package / module: f"{self.role}/{template}" for module, template in modules.items()},
             package / f"migrations/versions/{first_migration}.py": f"{self.role}/migration.py",
             root / f"tests/test_{self.name}.py": f"{self.role}/test.py",
         }
@@ -68,6 +76,7 @@ class NewService:
             templates[_contracts_directory(system) / f"{self.name}.py"] = "participant/contract.py"
         if self.grpc:
             templates[root / f"proto/{self.name}/v1/{api.lower()}.proto"] = f"{self.role}/api.proto"
+
         values = {
             "name": self.name,
             "hyphenated": self.name.replace("_", "-"),

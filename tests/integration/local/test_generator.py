@@ -18,7 +18,14 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
 from dockyard_cli.generator.framework import Framework, vendor_framework
 from dockyard_cli.generator.project import create_project
-from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service, choose_caller
+from dockyard_cli.generator.service import (
+    COORDINATOR,
+    PARTICIPANT,
+    NewService,
+    add_service,
+    choose_caller,
+    describe_step,
+)
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
 from tests.architecture.source_files import ROOT
@@ -200,6 +207,26 @@ def test_caller_must_be_unambiguous(file: Path) -> None:
         choose_caller(System.load(file), "")
     with pytest.raises(GeneratorError, match="unknown service nothing"):
         choose_caller(System.load(file), "nothing")
+
+
+def test_the_advice_names_a_cancellation_and_a_choreography_that_may_need_the_step(file: Path) -> None:
+    package = file.parent / "services/bookings"
+    assert describe_step(System.load(file), "loyalty", "bookings").cancellations == []
+
+    (package / "cancellation.py").write_text('CANCEL = Saga("cancel", input=Nothing)\nCANCEL.undo(rooms.RESERVE)\n')
+    (package / "flow.py").write_text('FLOW = Choreography("flow", starter="bookings", steps=[rooms.RESERVE])\n')
+    edit = describe_step(System.load(file), "loyalty", "bookings")
+
+    assert (edit.saga, edit.cancellations) == ("BOOKING", [str(package / "cancellation.py")])
+    assert edit.choreographies == [str(package / "flow.py")]
+
+
+def test_a_participant_of_the_shop_names_its_files_as_its_neighbours_do() -> None:
+    services = ROOT / "services"
+    files = LOYALTY.render(System.load(ROOT / "dockyard.toml"), services)
+
+    own = [path.relative_to(services / "loyalty") for path in files if path.is_relative_to(services)]
+    assert [path for path in own if not (services / "inventory" / path).is_file()] == []
 
 
 def test_contracts_module_gets_advice_that_works(tmp_path: Path) -> None:
