@@ -25,7 +25,8 @@ MUTANTS = (
         'f"nothing to undo for {self.step}"',
         "self.labels.compensated",
         (
-            "tests/integration/coordination/test_contract.py::test_choreography_that_times_out_before_payment_reports_no_refund",
+            "tests/integration/coordination/modes/test_choreography_timeline.py"
+            "::test_choreography_that_times_out_before_payment_reports_no_refund",
         ),
     ),
     Mutant(
