@@ -24,10 +24,7 @@ MUTANTS = (
         "libs/dockyard/admin/audit_trail.py",
         'f"nothing to undo for {self.step}"',
         "self.labels.compensated",
-        (
-            "tests/integration/coordination/modes/test_choreography_timeline.py"
-            "::test_choreography_that_times_out_before_payment_reports_no_refund",
-        ),
+        ("tests/integration/coordination/modes/test_choreography_timeline.py",),
     ),
     Mutant(
         "a charge has the time of its first attempt",
