@@ -153,8 +153,8 @@ MUTANTS = (
     Mutant(
         "the checkout charges the wrong amount",
         "services/order/checkout/orchestrated.py",
-        "lines, order.total, ",
-        "lines, order.lines[0].unit_price or order.total, ",
+        "amount=order.total,",
+        "amount=order.lines[0].unit_price or order.total,",
         ("tests/integration/order/test_checkout_start.py",),
     ),
     Mutant(
