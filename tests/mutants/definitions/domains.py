@@ -155,7 +155,7 @@ MUTANTS = (
         "services/order/checkout/orchestrated.py",
         "amount=order.total,",
         "amount=order.lines[0].unit_price or order.total,",
-        ("tests/integration/order/test_checkout_start.py",),
+        ("tests/integration/order/modes/test_naive.py",),
     ),
     Mutant(
         "an upcaster also runs on new events",
