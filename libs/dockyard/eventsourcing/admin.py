@@ -86,6 +86,10 @@ class ProjectionAdmin:
 
         self._projections[projection.name] = projection
 
+    def get(self, name: str) -> Projection:
+        """Return a registered projection. Raises `KeyError` if there is none with this name."""
+        return self._projections[name]
+
     def create_router(self) -> APIRouter:
         """Create the admin routes under `/v1/projections`."""
         routes = APIRouter(

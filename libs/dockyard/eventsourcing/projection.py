@@ -128,6 +128,11 @@ class Projection:
             )
 
     @property
+    def aggregate_names(self) -> tuple[str, ...]:
+        """The stored names of the aggregates whose events the handler gets, in alphabetical order."""
+        return tuple(sorted(self._classes))
+
+    @property
     def checkpoint(self) -> ColumnElement[int]:
         """A SQL expression for the position that the read model has reached. Select it together with the rows."""
         reached = func.coalesce(func.max(CHECKPOINTS.c.sequence), 0)

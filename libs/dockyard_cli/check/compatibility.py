@@ -151,7 +151,7 @@ def _compare_service(prefix: str, old: ServiceContracts, new: ServiceContracts) 
         prefix, "external subscriber", old.external_subscribers, new.external_subscribers
     )
     yield from _compare_names(prefix, "schedule", old.schedules, new.schedules)
-    yield from _compare_names(prefix, "projection", old.projections, new.projections)
+    yield from _compare_projections(prefix, old.projections, new.projections)
     yield from _compare_names(prefix, "choreography", old.choreographies, new.choreographies)
 
 
@@ -271,6 +271,33 @@ def _compare_stored_event(
         yield from _compare_marks(subject, old.payload.personal, new.payload.personal)
     else:
         yield from _compare_payload(subject, old.payload, new.payload, STORED_EVENT_REMEDIES)
+
+
+def _compare_projections(
+    prefix: str, old: Mapping[str, tuple[str, ...]], new: Mapping[str, tuple[str, ...]]
+) -> Findings:
+    yield from _compare_names(prefix, "projection", tuple(old), tuple(new))
+
+    for name in sorted(old.keys() & new.keys()):
+        subject = f"{prefix}projection {name}"
+        remedy = (
+            f"accept the change, and run `dockyard rebuild-projection {name}` after the rollout has finished,"
+            " and again after a rollback"
+        )
+
+        for aggregate in sorted(set(new[name]) - set(old[name])):
+            message = (
+                f"it now reads the aggregate {aggregate}, but never gets the earlier events,"
+                " or the events that old replicas skip during the rollout"
+            )
+            yield CheckFinding(subject, message, remedy)
+
+        for aggregate in sorted(set(old[name]) - set(new[name])):
+            message = (
+                f"it no longer reads the aggregate {aggregate}, so the rows from those events become stale,"
+                " and a rollback does not apply the skipped events"
+            )
+            yield CheckFinding(subject, message, remedy)
 
 
 def _compare_topic(subject: str, old: TopicContract, new: TopicContract) -> Findings:

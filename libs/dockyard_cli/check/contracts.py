@@ -126,6 +126,7 @@ class ServiceContracts(_Record, frozen=True):
         aggregates: Each aggregate's events, by stored name. Its snapshots are no contract, because a release ignores
             those that have other fields.
         external_subscribers: The name of each external subscriber's queue.
+        projections: The stored names of the aggregates whose events each projection reads.
         choreographies: Each choreography that the service tracks, with its steps and events in order.
     """
 
@@ -136,7 +137,7 @@ class ServiceContracts(_Record, frozen=True):
     aggregates: dict[str, dict[str, StoredEventContract]] = {}
     external_subscribers: tuple[str, ...] = ()
     schedules: tuple[str, ...] = ()
-    projections: tuple[str, ...] = ()
+    projections: dict[str, tuple[str, ...]] = {}
     choreographies: tuple[str, ...] = ()
 
 

@@ -46,7 +46,10 @@ def describe_contracts(
         aggregates={definition_of(cls).name: _describe_aggregate(cls) for cls in aggregates},
         external_subscribers=tuple(sorted(service.registry.messaging.external)),
         schedules=_list_names(service, "schedule"),
-        projections=_list_names(service, "projection"),
+        projections={
+            name: service.registry.projection_admin.get(name).aggregate_names
+            for name in _list_names(service, "projection")
+        },
         choreographies=_list_names(service, "choreography"),
     )
 

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 
 import pytest
 from msgspec.structs import replace
+from sqlalchemy import MetaData, Table
 
 from dockyard import Action, Aggregate, Personal, Saga, Service, Topic, Transaction, event
 from dockyard.eventsourcing.aggregate import find_aggregates
@@ -112,6 +113,24 @@ def aggregate(*events: type, name: str = "Journey") -> Declare:
     return lambda _: Journey
 
 
+class Order(Aggregate, events=[TRIP]):
+    pass
+
+
+class Refund(Aggregate, events=[TRIP]):
+    pass
+
+
+def projection(
+    of: type[Aggregate] | list[type[Aggregate]], decorator: str = "projection"
+) -> Declare:
+    def declare(service: Service[Any]) -> None:
+        register = getattr(service, decorator)(of=of, tables=[Table("t", MetaData())], name="sales")
+        register(returning(None))
+
+    return declare
+
+
 def versioned(cls: type, version: int, name: str = "Trip") -> type:
     subclass: type = dataclass(type("Renamed", (cls,), {}))
     return event(name, version=version, upcasters=dict.fromkeys(range(1, version), dict))(subclass)
@@ -168,6 +187,7 @@ def test_every_payload_is_compared(changed: type, incompatible: set[str], remedy
         ("publisher hotels", topic(TRIP), topic(TRIP, publishers="trips hotels")),
         ("subscriber flights", topic(TRIP), topic(TRIP, subscribers="hotels flights")),
         ("aggregate Journey", lambda _: None, aggregate(TRIP)),
+        ("projection sales", lambda _: None, projection(Order)),
         ("stored event Other", aggregate(TRIP), aggregate(TRIP, trip(name="Other"))),
         ("version changed from 2 to 1", aggregate(TRIP), aggregate(versioned(WITH_REQUIRED, 2))),
     ],
@@ -215,6 +235,33 @@ def test_a_stored_event_may_be_renamed_if_it_keeps_its_stored_name() -> None:
     )
 
 
+@pytest.mark.parametrize("decorator", ["projection", "batch_projection"])
+def test_a_projection_that_gains_an_aggregate_needs_a_rebuild(decorator: str) -> None:
+    report = find_incompatible(projection(Order, decorator), projection([Order, Refund], decorator))
+
+    assert report.startswith("trips: projection sales: it now reads the aggregate Refund")
+    assert "`dockyard rebuild-projection sales` after the rollout has finished" in report
+
+
+def test_a_projection_that_loses_an_aggregate_needs_a_rebuild() -> None:
+    report = find_incompatible(projection([Order, Refund]), projection(Order))
+
+    assert report.startswith("trips: projection sales: it no longer reads the aggregate Refund")
+    assert "`dockyard rebuild-projection sales` after the rollout has finished" in report
+    assert "after a rollback" in report
+
+
+def test_only_the_stored_names_of_a_projections_aggregates_are_compared() -> None:
+    class Renamed(Aggregate, events=[TRIP], name="Refund"):
+        pass
+
+    old = describe(projection([Order, Refund]))
+    new = describe(projection([Renamed, Order], "batch_projection"))
+
+    assert find_changes(old, new) == []
+    assert '"sales": ["Order", "Refund"]' in format_snapshot(new)
+
+
 def test_a_removed_service_and_other_partitions_are_incompatible() -> None:
     old = describe(action(), topic(TRIP))
     new = SystemContracts(FORMAT, {}, {"trips": replace(old.topics["trips"], partitions=8)})
@@ -245,6 +292,7 @@ def test_the_snapshot_is_read_back_and_does_not_depend_on_the_order_of_declarati
         coordinator(saga()),
         topic(TRIP),
         aggregate(TRIP),
+        projection([Order, Refund]),
     ]
     path = tmp_path / "snapshot.json"
     write_snapshot(path, describe(*declarations))
