@@ -237,10 +237,11 @@ SLOW_STAGES = (
     ),
     Stage(
         "fuzz",
-        "Requests generated from the REST and gRPC contracts, and generated handlers with group commit",
+        "Requests generated from the REST and gRPC contracts, and generated handlers that must lose no update",
         f"DOCKYARD_FUZZ_EXAMPLES=${{DOCKYARD_FUZZ_EXAMPLES:-100}} DOCKYARD_FUZZ_CALLS=${{DOCKYARD_FUZZ_CALLS:-200}}"
         f" DOCKYARD_FUZZ_PROGRAMS=${{DOCKYARD_FUZZ_PROGRAMS:-2000}} {PYTEST} tests/e2e/test_openapi_conformance.py"
-        " tests/e2e/test_grpc_fuzzing.py tests/integration/handlers/test_serial_equivalence.py",
+        " tests/e2e/test_grpc_fuzzing.py tests/integration/handlers/test_serial_equivalence.py"
+        " tests/integration/handlers/test_random_programs.py",
         timeout_minutes=60,
     ),
     Stage(
