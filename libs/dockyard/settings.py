@@ -286,10 +286,10 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default=4.5,
         gt=0,
         le=3600,
-        description="How long a handler without its own `timeout_seconds` may run. The default is"
-        " below a saga step's timeout, so that the coordinator learns of the failure. The lock"
-        " timeout is 8/9 of this value or of the statement timeout, whichever is lower: 4 seconds"
-        " by default.",
+        description="How long a handler without its own `timeout_seconds` may run, apart from its"
+        " waits for locks. The default is below a saga step's timeout, so that the coordinator"
+        " learns of the failure. The lock timeout is 8/9 of this value or of the statement timeout,"
+        " whichever is lower: 4 seconds by default.",
     )
     database_statement_timeout_seconds: float = Field(
         default=10, gt=0, le=3600, description="How long one SQL statement may run."

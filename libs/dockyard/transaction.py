@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, TypeVar, cast
 
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -67,8 +67,10 @@ class Transaction:
         decision based on a row that is not written. Use `with_for_update` for those, and for a busy row.
         Lock a row when you first read it: a change between the read and the lock is a conflict too.
 
-        Rolling back `session.begin_nested()` undoes only SQL. It keeps `cache`, timers, published and recorded
-        events, started sagas, and the callbacks of `after_commit`.
+        Rolling back `session.begin_nested()` also discards what was done in it through this object and through
+        `sagas`. If an aggregate was added or changed in it, the transaction fails with `RuntimeError` instead.
+
+        A deadlock, or a timeout that Dockyard has set, fails the transaction even if its error is caught.
         """
         return self.unit.connection.session
 
@@ -83,8 +85,13 @@ class Transaction:
 
         It lasts until the transaction ends, or until the writes of an invocation are rolled back. Do not keep ORM
         objects here: `session.get` finds them without a query. See `group_commit`.
+
+        If a savepoint that uses `tx.cache` is rolled back, the entries are restored, but not a change inside a value.
         """
         cache: dict[Hashable, Any] = self.unit.cache.setdefault(Transaction, {})
+        undo_log = self.unit.connection.undo_log
+        if undo_log.is_recording:
+            undo_log.add(partial(_restore_entries, cache, dict(cache)))
         return cache
 
     @property
@@ -249,6 +256,11 @@ class _ConnectionWriter:
     async def __call__(self, unit: UnitOfWork, items: list[Any]) -> None:
         with unit.connection.guard.inside():
             await self.write(unit.connection, items)
+
+
+def _restore_entries(cache: dict[Hashable, Any], entries: dict[Hashable, Any]) -> None:
+    cache.clear()
+    cache.update(entries)
 
 
 async def _require_started(unit: UnitOfWork, coroutines: Sequence[Any]) -> None:

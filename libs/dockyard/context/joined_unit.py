@@ -255,21 +255,22 @@ class _Block:
         self._connection = connection
         self._enclosing = self._session.get_nested_transaction() or self._session.get_transaction()
 
-        # The number of items that the unit had buffered when each savepoint within the block began.
-        self._counts: dict[SessionTransaction, int] = {}
-        self._is_partly_rolled_back = False
+        self._begun_inside: set[SessionTransaction] = set()
         self._has_savepoint_ended = False
         self._changes = _SessionChanges(self._session)
 
     @contextmanager
     def watching(self, listener: _CommitListener) -> Iterator[None]:
         """Watch the session during the block, and close the unit afterwards."""
+        undo_log = self._connection.undo_log
         handlers: list[tuple[object, str, Callable[..., None]]] = [
             (self._pooled.sync_connection, "before_cursor_execute", self._before_statement),
             (self._session, "before_commit", self._before_commit),
             (self._session, "after_transaction_create", self._on_begin),
-            (self._session, "after_soft_rollback", self._on_rollback),
             (self._session, "after_transaction_end", self._on_end),
+            (self._session, "after_transaction_create", undo_log.after_transaction_create),
+            (self._session, "after_commit", undo_log.after_commit),
+            (self._session, "after_transaction_end", undo_log.after_transaction_end),
             *((self._session, name, handler) for name, handler in self._changes.listeners.items()),
         ]
         for handler in handlers:
@@ -285,7 +286,7 @@ class _Block:
                 event.remove(*handler)
 
     async def finish(self) -> None:
-        """Send the unit's writes, unless the application has rolled it back. Raises `RuntimeError` if only a part."""
+        """Send the unit's writes, unless the application has rolled it back. Raises `RuntimeError` if it cannot."""
         if self._has_savepoint_ended:
             return
 
@@ -294,10 +295,6 @@ class _Block:
         if not self._connection.is_in_transaction:  # The writes would commit by themselves.
             raise RuntimeError(
                 f"the transaction has ended in {BLOCK}: commit or roll back after it"
-            )
-        if self._is_partly_rolled_back:
-            raise RuntimeError(
-                f"`tx` was used in a savepoint that was rolled back: put {BLOCK} inside that savepoint"
             )
 
         await self._unit.flush()
@@ -321,17 +318,14 @@ class _Block:
         self, _connection: object, _cursor: object, statement: str, *_: object
     ) -> None:
         self._connection.guard.check_statement(statement)
+        self._connection.undo_log.before_statement(statement)
 
     def _before_commit(self, session: Session) -> None:
-        if not self._unit.is_closed and session.get_nested_transaction() not in self._counts:
+        if not self._unit.is_closed and session.get_nested_transaction() not in self._begun_inside:
             raise RuntimeError(f"the session cannot commit inside {BLOCK}: commit after it")
 
     def _on_begin(self, _session: Session, transaction: SessionTransaction) -> None:
-        self._counts[transaction] = self._unit.deferred_count
-
-    def _on_rollback(self, _session: Session, transaction: SessionTransaction) -> None:
-        if self._counts.get(transaction) != self._unit.deferred_count:
-            self._is_partly_rolled_back = True
+        self._begun_inside.add(transaction)
 
     def _on_end(self, _session: Session, transaction: SessionTransaction) -> None:
         if transaction is self._enclosing:

@@ -4,6 +4,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, TypeVar
 
 from dockyard.batching.group_timing import GroupTiming
@@ -23,6 +24,10 @@ Writer = Callable[["UnitOfWork", list[T]], Awaitable[None]]
 TRANSACTION_ENDED = (
     "this transaction has ended: use `tx` only inside its handler or `async with` block"
 )
+FLUSHED_IN_SAVEPOINT = (
+    "a savepoint was rolled back after buffered writes had been sent in it:"
+    " end the savepoint before the call that sends them"
+)
 
 log = get_logger(__name__)
 
@@ -30,10 +35,12 @@ log = get_logger(__name__)
 class UnitOfWork:
     """A database transaction with buffered writes and callbacks that run after its commit.
 
+    If the application rolls back a savepoint, the writes and callbacks that were added in it are discarded.
+
     Attributes:
         context: The running service.
         connection: The connection of the open transaction.
-        cache: Objects loaded in this transaction, such as aggregates. It is cleared when a savepoint is rolled back.
+        cache: Objects loaded in this transaction, such as aggregates. It is cleared when `savepoint` rolls back.
         callbacks: The functions to call after the commit.
         deferred_count: The number of items that have been buffered so far.
         is_closed: True once nothing more can be written.
@@ -65,17 +72,33 @@ class UnitOfWork:
             raise RuntimeError(TRANSACTION_ENDED)
         forbid_leftover_task()
 
-        self._deferred.setdefault(writer, []).append(item)
+        items = self._deferred.setdefault(writer, [])
+        if self.connection.undo_log.is_recording:
+            self.connection.undo_log.add(partial(self._discard_items, writer, len(items)))
+
+        items.append(item)
         self.deferred_count += 1
 
     def after_commit(self, callback: Callable[[], object]) -> None:
         """Call `callback` once the transaction has committed. It is dropped if its savepoint is rolled back."""
         forbid_leftover_task()
+        if self.connection.undo_log.is_recording:
+            self.connection.undo_log.add(partial(self._discard_callbacks, len(self.callbacks)))
+
         self.callbacks.append(callback)
+
+    def forbid_rollback(self, message: str) -> None:
+        """Note a change that cannot be undone. If an open savepoint is rolled back, `flush` raises `RuntimeError`.
+
+        The rollback itself raises nothing, so a handler can still end with its own error, such as a rejection.
+        """
+        if self.connection.undo_log.is_recording:
+            self.connection.undo_log.add(partial(self._fail_flush, message))
 
     async def flush(self) -> None:
         """Write the buffered items, including those that the writers buffer themselves."""
         while self._deferred:
+            self.forbid_rollback(FLUSHED_IN_SAVEPOINT)
             writer = next(iter(self._deferred))
             await writer(self, self._deferred.pop(writer))
 
@@ -105,8 +128,25 @@ class UnitOfWork:
         except Exception:
             self._deferred.clear()
             self.cache.clear()
-            del self.callbacks[callback_count:]
+            self._discard_callbacks(callback_count)
             raise
+
+    def _discard_items(self, writer: Writer[Any], kept_count: int) -> None:
+        items = self._deferred.get(writer, [])
+        del items[kept_count:]
+        if not items:
+            self._deferred.pop(writer, None)
+
+    def _discard_callbacks(self, kept_count: int) -> None:
+        del self.callbacks[kept_count:]
+
+    def _fail_flush(self, message: str) -> None:
+        # Not `defer`, whose item the rollback of an enclosing savepoint would discard.
+        self._deferred.setdefault(_raise_first, []).append(message)
+
+
+async def _raise_first(_unit: UnitOfWork, messages: list[str]) -> None:
+    raise RuntimeError(messages[0])
 
 
 @asynccontextmanager

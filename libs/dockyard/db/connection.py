@@ -16,15 +16,27 @@ from dockyard.db import _sql_fast_path as fixed
 from dockyard.db._sql_fast_path import Row, Rows, Values
 from dockyard.db.errors import (
     DATABASE_ERRORS,
+    READ_ONLY,
+    STATEMENT_TIMEOUT,
     ConnectionLostError,
     is_connection_lost,
     is_pool_stale,
+    is_transient,
+    sqlstate,
 )
 from dockyard.db.group_session import RETURNS_OBJECTS, GroupSession
 from dockyard.db.lost_updates import IS_QUERY
+from dockyard.db.own_timeouts import OwnTimeouts
+from dockyard.db.read_only_session import ReadOnlySession, refuse_write
 from dockyard.db.session import HandlerSession
-from dockyard.db.transaction_guard import TransactionGuard, forbid_leftover_task
-from dockyard.errors import InDoubtError
+from dockyard.db.transaction_guard import (
+    TransactionGuard,
+    fail_transaction,
+    forbid_leftover_task,
+    is_inside_transaction,
+)
+from dockyard.db.undo_log import UndoLog
+from dockyard.errors import InDoubtError, LockTimeoutError
 from dockyard.telemetry import metrics
 
 __all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
@@ -35,6 +47,8 @@ LISTEN_PING_INTERVAL_SECONDS = 30.0
 # A flush listener may change objects, which needs another flush. `Session.commit` has the same limit.
 MAX_FLUSHES = 100
 BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED"
+# The execution option with the function to which the engine's listener passes a statement's error.
+ON_ERROR = "dockyard_on_error"
 READ_ONLY_OPTIONS = {IS_QUERY: True, "stream_results": False}
 # The fetches of a streamed result cannot be observed, so `keep_alive` could collide with one. This replaces it.
 ALLOW_IDLE_STREAM = "SET LOCAL idle_in_transaction_session_timeout = '60s'"
@@ -58,6 +72,7 @@ class Connection:
 
     Attributes:
         guard: Keeps the code in the transaction from committing by itself, for the framework's own use.
+        undo_log: Discards buffered writes if the application rolls back a savepoint, for the framework's own use.
         raw_statement_count: The number of statements that were neither ORM queries nor flushes, and may have written.
         keep_alive_seconds: How often `keep_alive` must be called.
         was_blocked: True if the latest statement waited for another transaction's lock when that was last checked.
@@ -74,6 +89,7 @@ class Connection:
     ) -> None:
         assert pooled.sync_connection is not None
         self.guard = TransactionGuard()
+        self.undo_log = UndoLog()
         self.raw_statement_count = 0
         self.keep_alive_seconds = max_idle_seconds / 4
         self.was_blocked = False
@@ -91,6 +107,7 @@ class Connection:
         # Whether statements belong to a transaction, and whether the server has it open.
         self._is_transactional = False
         self._has_begun = False
+        self._is_read_only = False
 
         # SQLAlchemy's records of the transaction and the savepoint. `session.rollback()` makes the innermost inactive.
         self._transaction: RootTransaction | None = None
@@ -99,6 +116,8 @@ class Connection:
         self._session_class = HandlerSession
         self._ended_sessions: list[HandlerSession] = []
 
+        self._own_timeouts = OwnTimeouts()
+        self._is_idle = False  # True from a ping until the next statement.
         self._is_streaming = False
         self._is_interrupted = False
         self._prepare_as = ""
@@ -120,6 +139,7 @@ class Connection:
                 self._pooled,
                 sync_session_class=self._session_class,
                 guard=self.guard,
+                undo_log=self.undo_log,
                 expire_on_commit=False,
                 join_transaction_mode="rollback_only",
             )
@@ -129,11 +149,6 @@ class Connection:
     def handler_session(self) -> HandlerSession:
         """The synchronous session under `session`."""
         return cast(HandlerSession, self.session.sync_session)
-
-    @property
-    def is_in_session_savepoint(self) -> bool:
-        """Whether `session.begin_nested()` is open. Its rollback keeps the `after_commit` callbacks."""
-        return self._session is not None and self._session.in_nested_transaction()
 
     @property
     def is_closed(self) -> bool:
@@ -148,10 +163,14 @@ class Connection:
     async def flush(self) -> None:
         """Write the session's changed objects."""
         innermost = self._savepoint or self._transaction
-        if self._pooled.closed or (innermost is not None and not innermost.is_active):
+        is_rolled_back = innermost is not None and not innermost.is_active
+        # A flush that fails in a savepoint rolls back only that savepoint, which may still be open.
+        has_failed_flush = self._session is not None and not self._session.is_active
+        if self._pooled.closed or is_rolled_back or has_failed_flush:
             raise RuntimeError(
                 "this transaction has ended or was rolled back, for example by `session.close()` or a failed flush;"
-                " use `session.begin_nested()` to recover from a database error"
+                " do not close, commit or roll back the session or its connection, and use"
+                " `async with session.begin_nested():` to recover from a database error"
             )
 
         for _ in range(MAX_FLUSHES):
@@ -169,6 +188,7 @@ class Connection:
         if self._session is not None:
             self._ended_sessions.append(self.handler_session)
         self._session = None
+        self._own_timeouts = OwnTimeouts()  # The next handler has not set them.
 
     async def begin_group(self) -> None:
         """End the session, and make each later one a `GroupSession`."""
@@ -185,8 +205,7 @@ class Connection:
     async def keep_alive(self) -> None:
         """Send an empty statement if the transaction has been idle for a while, so that the server does not end it.
 
-        A frozen process sends none, so the server soon releases its locks. If a statement is still running instead,
-        this updates `was_blocked`.
+        A frozen process sends none, so the server soon releases its locks.
         """
         if _monotonic() - self._used_at < self.keep_alive_seconds:
             return
@@ -195,10 +214,7 @@ class Connection:
         if self._is_streaming or not self._is_in_use():
             return
 
-        if await self._ping():
-            self.was_blocked = False
-        else:
-            await self.check_blocked()
+        await self._ping()
 
     def note_use(self) -> None:
         """Record that the process is attending to the connection, and update `has_paused`."""
@@ -218,7 +234,7 @@ class Connection:
 
     async def check_blocked(self) -> bool:
         """Ask the server, on another connection, whether this one waits for another transaction's lock."""
-        if self._is_blocked is None or not self._is_in_use():
+        if self._is_blocked is None or self._is_idle or not self._is_in_use():
             return False
 
         self.was_blocked = await self._is_blocked(self._driver)
@@ -247,7 +263,7 @@ class Connection:
 
     async def execute(self, statement: TextClause, values: Values = NO_VALUES) -> Rows:
         """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
-        await self._before_fixed_statement(getattr(statement, "text", ""))
+        await self._before_fixed_statement(getattr(statement, "text", ""), values)
         with self._using_driver():
             return await fixed.fetch(self._driver, statement, values)
 
@@ -258,7 +274,7 @@ class Connection:
 
     async def count(self, statement: TextClause, values: Values = NO_VALUES) -> int:
         """Run an INSERT, UPDATE or DELETE (a `text()` constant) and return how many rows it changed."""
-        await self._before_fixed_statement(getattr(statement, "text", ""))
+        await self._before_fixed_statement(getattr(statement, "text", ""), values)
         with self._using_driver():
             return await fixed.count(self._driver, statement, values)
 
@@ -330,9 +346,25 @@ class Connection:
                         await closed.wait()
                 await self._driver.execute("SELECT")
 
-    def begin(self) -> None:
+    def begin(self, *, is_read_only: bool = False) -> None:
         """Make the following statements one transaction. BEGIN is sent with the first of them."""
         self._is_transactional = True
+        self._is_read_only = is_read_only
+        if is_read_only:
+            self._session_class = ReadOnlySession
+
+    async def end_read_only(self) -> None:
+        """End a read-only transaction. It is no error if that has failed or was lost, because it has no writes."""
+        self._forbid_statements()
+
+        if self._has_begun and not self.is_closed:
+            with suppress(*DATABASE_ERRORS, asyncpg.InterfaceError):
+                await self._send("COMMIT")  # A ROLLBACK would discard a NOTIFY.
+                self._has_begun = False
+                metrics.DATABASE_COMMITS.inc()
+
+        if self._has_begun or self.is_closed:
+            await self.terminate()
 
     async def commit(self) -> None:
         """Commit the database transaction, or prepare it for two-phase commit if `prepare_as` was called.
@@ -392,19 +424,22 @@ class Connection:
         if self._has_begun or self.is_closed or not isinstance(error, Exception):
             await self.terminate()
 
-    async def _ping(self) -> bool:
-        """Send an empty statement, or return False if another statement is running."""
+    async def _ping(self) -> None:
+        """Send an empty statement, unless another statement is running."""
         async with self._driver_lock:
             try:
                 await self._driver.execute("SELECT")
             except asyncpg.InterfaceError:
-                return False
+                self._is_idle = False
+                return
             except (*DATABASE_ERRORS, OSError) as error:
                 # The handler gets the error at its next statement.
                 if is_connection_lost(error):
                     self._driver.terminate()
                 self._used_at = _monotonic()  # The wait for a server that is down was no pause.
-        return True
+
+            self._is_idle = True
+            self.was_blocked = False
 
     def _forbid_statements(self) -> None:
         """Keep a task that still uses the connection from sending a statement that would commit by itself."""
@@ -439,6 +474,7 @@ class Connection:
             if self._driver.is_closed():  # See `replication.close_if_unconfirmed`.
                 raise ConnectionLostError("the connection was closed")
         except (*DATABASE_ERRORS, asyncio.CancelledError) as error:
+            self._on_error(error)
             if is_pool_stale(error):
                 self._on_stale()
 
@@ -446,6 +482,23 @@ class Connection:
             if is_connection_lost(error) or (is_cancelled and not self._is_interrupted):
                 self._driver.terminate()
             raise
+
+    def _on_error(self, error: BaseException) -> None:
+        """Handle a statement's error before the application's code gets it."""
+        state = sqlstate(error)
+        if state == READ_ONLY and self._is_read_only:
+            refuse_write()
+
+        # A handler that skipped an item after this error would have a result that depends on other work.
+        if not isinstance(error, Exception) or not is_transient(error):
+            return
+        if self._own_timeouts.has_changed(state):
+            return
+
+        if state == STATEMENT_TIMEOUT and self.was_blocked:
+            fail_transaction(LockTimeoutError("a statement timed out while it waited for a lock"))
+        else:
+            fail_transaction(error)
 
     def _is_in_use(self) -> bool:
         return not self._driver.is_closed() and bool(self._driver.is_in_transaction())
@@ -458,7 +511,7 @@ class Connection:
                 " invocations, but get them from `tx.session` in each"
             )
 
-    async def _before_statement(self, sql: str = "") -> None:
+    async def _before_statement(self, sql: str = "", values: object = None) -> None:
         """Wait for a ping to end, and send BEGIN if this is the first statement of a transaction."""
         if self._is_transactional:
             self.guard.check_statement(sql)
@@ -467,6 +520,7 @@ class Connection:
         self.was_blocked = False
 
         async with self._driver_lock:
+            self._is_idle = False
             if self.guard.has_ended:
                 raise RuntimeError(
                     "this transaction has ended; await all tasks that use it before its block ends"
@@ -476,20 +530,32 @@ class Connection:
 
             forbid_leftover_task()
             if not self._has_begun:
-                self._has_begun = True
-                with self._using_driver():
-                    try:
-                        await self._driver.execute(BEGIN)
-                    except asyncpg.InterfaceError as error:
-                        # The previous user has left a statement in flight.
-                        raise ConnectionLostError(str(error)) from error
+                await self._send_begin()
 
-    async def _before_fixed_statement(self, sql: str) -> None:
+            # The framework's own savepoints and timeouts are not followed.
+            if is_inside_transaction():
+                self.undo_log.before_statement(sql)
+                if self._own_timeouts.is_affected_by(sql, values):
+                    with self._using_driver():
+                        await self._own_timeouts.before_statement(self._driver, sql, values)
+
+    async def _send_begin(self) -> None:
+        self._has_begun = True
+        command = f"{BEGIN} READ ONLY" if self._is_read_only else BEGIN
+
+        with self._using_driver():
+            try:
+                await self._driver.execute(command)
+            except asyncpg.InterfaceError as error:
+                # The previous user has left a statement in flight.
+                raise ConnectionLostError(str(error)) from error
+
+    async def _before_fixed_statement(self, sql: str, values: Values = NO_VALUES) -> None:
         await self.flush()
         if self._session is not None:
             await send_pending_savepoints(self._session)
 
-        await self._before_statement(sql)
+        await self._before_statement(sql, values)
         metrics.DATABASE_STATEMENTS.inc()
         self._note_raw_statement()
 
@@ -504,7 +570,8 @@ class Connection:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
 
         if self._transaction is None and not self.guard.has_ended:
-            self._transaction = self._sync.execution_options(isolation_level="AUTOCOMMIT").begin()
+            options: dict[str, Any] = {"isolation_level": "AUTOCOMMIT", ON_ERROR: self._on_error}
+            self._transaction = self._sync.execution_options(**options).begin()
             event.listen(self._sync, "before_cursor_execute", self._before_session_statement)
             event.listen(self._sync, "rollback", self._on_session_rollback)
 
@@ -513,7 +580,7 @@ class Connection:
         connection: Any,
         _cursor: object,
         statement: str,
-        _values: object,
+        values: object,
         context: ExecutionContext,
         _many: bool,
     ) -> None:
@@ -521,7 +588,7 @@ class Connection:
         # SQLAlchemy may have reconnected, and the statement would then run outside the transaction.
         if self.is_closed:
             raise ConnectionLostError("the connection was closed")
-        self._dbapi.run_async(lambda _: self._before_statement(statement))
+        self._dbapi.run_async(lambda _: self._before_statement(statement, values))
 
         options = context.execution_options
         session = None if self._session is None else self.handler_session

@@ -14,12 +14,12 @@ import asyncpg
 from sqlalchemy import TextClause, event, text
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DisconnectionError
-from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.pool import ConnectionPoolEntry
 
 from dockyard.clock import SystemClock
 from dockyard.db import postgres, replication
-from dockyard.db.connection import Connection, Rows, Values, quote_literal
+from dockyard.db.connection import ON_ERROR, Connection, Rows, Values, quote_literal
 from dockyard.db.errors import (
     DATABASE_ERRORS,
     READ_ONLY,
@@ -31,7 +31,7 @@ from dockyard.db.errors import (
     translate_errors,
 )
 from dockyard.db.stored_values import DigestingExecutionContext
-from dockyard.db.transaction_guard import forbid_inside_transaction, is_inside_transaction
+from dockyard.db.transaction_guard import forbid_second_writer, is_inside_transaction
 from dockyard.errors import InDoubtError, OverloadedError, UnavailableError, ceil_ms
 from dockyard.request.metadata import current_request
 from dockyard.telemetry import metrics
@@ -202,6 +202,18 @@ class Database:
             await connection.commit()
 
     @asynccontextmanager
+    async def read_only_session(self) -> AsyncIterator[AsyncSession]:
+        """Yield an ORM session in a read-only transaction. See `Service.session`."""
+        async with self.read() as connection:
+            connection.begin(is_read_only=True)
+            session = connection.session
+            try:
+                yield session
+                await connection.end_read_only()
+            finally:
+                session.expunge_all()
+
+    @asynccontextmanager
     async def read(self) -> AsyncIterator[Connection]:
         """Yield a pooled database connection in autocommit mode, without opening a transaction.
 
@@ -222,7 +234,7 @@ class Database:
                 except BaseException as error:
                     await connection.abort(error)
                     if sqlstate(error) == READ_ONLY:
-                        _forbid_second_writer()
+                        forbid_second_writer()
 
                     if (
                         connection.has_paused
@@ -378,7 +390,9 @@ class Database:
         connection = context.connection
 
         if sqlstate(error) == READ_ONLY and connection and connection.info.get("is_read_only"):
-            _forbid_second_writer()
+            forbid_second_writer()
+        if connection and (on_error := connection.get_execution_options().get(ON_ERROR)):
+            on_error(error)
         if isinstance(error, OSError) or is_pool_stale(error):
             self._mark_stale()
 
@@ -398,9 +412,3 @@ class Database:
     def _connections_in_use(self) -> int:
         pool: Any = self.engine.pool
         return int(pool.checkedout())
-
-
-def _forbid_second_writer() -> None:
-    forbid_inside_transaction(
-        "write or lock rows on a second connection", "use `tx.session` or `tx.connection`"
-    )

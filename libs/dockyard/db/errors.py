@@ -27,6 +27,8 @@ RETRY_STATES = ("40001", DEADLOCK, STATEMENT_TIMEOUT)
 CONNECTION_LOST_STATES = ("08", "57P", "25P03", "25P04")
 # Out of memory, disk space or connections.
 EXHAUSTED_STATES = ("53",)
+# The server's function that ends a wait at a timeout. `NOWAIT` fails elsewhere, with the same SQLSTATE.
+TIMEOUT_FUNCTION = "ProcessInterrupts"
 # While a statement waits for another transaction, its error context begins with a row's position, in any language:
 # `while updating tuple (0,1) in relation "accounts"`.
 ROW_WAIT_CONTEXT = re.compile(r"[^\"\n]*\(\d+,\d+\)")
@@ -86,6 +88,19 @@ def is_lock_timeout(error: BaseException) -> bool:
         context = getattr(_driver_error(error), "context", None) or ""
         return ROW_WAIT_CONTEXT.match(context) is not None
     return sqlstate(error) == LOCK_TIMEOUT
+
+
+def is_transient(error: BaseException) -> bool:
+    """Return whether a statement has failed because of other work or a time limit, and may succeed if repeated.
+
+    The failure of `NOWAIT` is left out, because the statement has asked for it.
+    """
+    cause = _driver_error(error)
+    if sqlstate(error) == LOCK_TIMEOUT:
+        return getattr(cause, "server_source_function", "") == TIMEOUT_FUNCTION
+    if isinstance(cause, InvalidCachedStatementError):
+        return True
+    return sqlstate(error).startswith((*RETRY_STATES, *EXHAUSTED_STATES))
 
 
 def is_unanswered(error: BaseException) -> bool:

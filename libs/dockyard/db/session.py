@@ -23,6 +23,7 @@ from itertools import count
 from typing import Any, cast
 
 from sqlalchemy import Executable, Result, Select, StatementLambdaElement, event
+from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import (
     InstanceState,
     Mapper,
@@ -38,6 +39,7 @@ from dockyard.db import locking_queries, lost_updates
 from dockyard.db.lost_updates import IS_QUERY, SavedReads
 from dockyard.db.stored_values import DigestRecorder
 from dockyard.db.transaction_guard import TransactionGuard, forbid_leftover_task, is_inside_handler
+from dockyard.db.undo_log import UndoLog
 from dockyard.errors import VersionConflictError
 
 # The execution option of a query that locks all objects that it loads.
@@ -49,6 +51,10 @@ LOAD_EPOCH = "dockyard_load_epoch"
 # Bounds the memory of a session that streams a large table. Further rows are checked only through
 # their objects: if a handler drops one and loads its row again, a change in between goes unnoticed.
 MAX_FIRST_READS = 10_000
+SESSION_ENDED = (
+    "this transaction has ended, and so has its session: await all tasks that use it, and open"
+    " `service.transaction()` or `service.session()` again in a stream or a background task"
+)
 
 _epochs = count()
 
@@ -65,15 +71,19 @@ class HandlerSession(Session):
         epoch: A number that changes whenever the transaction may have written. An object from an
             earlier epoch may be outdated by such a write, so a locking query checks it again.
         digests: The stored form of the values that the current query has loaded.
+        undo_log: The connection's undo log, which follows this session's savepoints.
     """
 
-    def __init__(self, *args: Any, guard: TransactionGuard, **kwargs: Any) -> None:
+    def __init__(
+        self, *args: Any, guard: TransactionGuard, undo_log: UndoLog, **kwargs: Any
+    ) -> None:
         super().__init__(*args, **kwargs)
         self.is_flushing = False
         self.first_reads: dict[object, InstanceState[Any]] = {}
         self.savepoint_reads: list[SavedReads] = []
         self.epoch = next(_epochs)
         self.digests = DigestRecorder()
+        self.undo_log = undo_log
         self._guard = guard
 
     @property
@@ -130,6 +140,7 @@ class HandlerSession(Session):
         Returns:
             The result if the check had to run the statement, or None to let SQLAlchemy run it.
         """
+        self.require_open()
         self.digests.activate()
         if not execution.is_relationship_load:
             self.digests.clear()
@@ -174,13 +185,41 @@ class HandlerSession(Session):
         forbid_leftover_task()
         return super().merge(*args, **kwargs)
 
+    def require_open(self) -> None:
+        """Raise `RuntimeError` once the transaction has ended, because nothing would store a change."""
+        if self._guard.has_ended:
+            raise RuntimeError(SESSION_ENDED)
+
+    def begin(self, nested: bool = False) -> SessionTransaction:
+        """Begin a savepoint, or a block that only flushes at its end. That block must come first."""
+        if not nested and self.in_transaction():
+            raise InvalidRequestError(
+                "a transaction is already begun on this session, and lasts until its handler or"
+                " block ends: leave out `session.begin()`, or use `session.begin_nested()`"
+            )
+        return super().begin(nested)
+
     def commit(self) -> None:
         """Only flush. The framework commits, together with the invocation's result."""
+        self.require_open()
+        if self.in_nested_transaction():
+            # An ordinary session would keep the savepoint's writes, which here can still be rolled back.
+            self._guard.forbid("commit the session in a savepoint", "use `session.flush()`")
+
+        self.dispatch.before_commit(self)
         self.flush()
 
     def close(self) -> None:
         """Roll back, as closing an ordinary session does."""
         self.rollback()
+
+    def reset(self) -> None:
+        """Do the same as `close`."""
+        self.close()
+
+    def invalidate(self) -> None:
+        """Do the same as `close`. The connection belongs to the framework."""
+        self.close()
 
     def rollback(self) -> None:
         """Roll back the enclosing savepoint or transaction, even if nothing has been flushed yet."""
@@ -266,6 +305,12 @@ def _intercept_statement(execution: ORMExecuteState) -> Result[Any] | None:
 def _note_savepoint(session: HandlerSession, transaction: SessionTransaction) -> None:
     if transaction.nested:
         session.savepoint_reads.append({})
+        session.undo_log.after_transaction_create(session, transaction)
+
+
+@event.listens_for(HandlerSession, "after_commit")
+def _note_release(session: HandlerSession) -> None:
+    session.undo_log.after_commit(session)
 
 
 @event.listens_for(HandlerSession, "after_rollback")
@@ -279,11 +324,13 @@ def _restore_reads(session: HandlerSession) -> None:
 def _forget_savepoint(session: HandlerSession, transaction: SessionTransaction) -> None:
     if transaction.nested:
         session.savepoint_reads.pop()
+        session.undo_log.after_transaction_end(session, transaction)
 
 
 @event.listens_for(HandlerSession, "before_attach", raw=True)
-def _check_attach(_session: object, _state: object) -> None:
+def _check_attach(session: HandlerSession, _state: object) -> None:
     forbid_leftover_task()
+    session.require_open()
 
 
 @event.listens_for(Mapper, "load", raw=True)

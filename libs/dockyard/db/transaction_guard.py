@@ -24,7 +24,9 @@ _read_only_in: ContextVar["TransactionGuard | None"] = ContextVar("read-only cal
 
 
 class TransactionGuard:
-    """The record of a forbidden call in one transaction. It fails the handler, even if that catches the error.
+    """The record of an error in one transaction that fails the handler, even if that catches it.
+
+    It is the error of a forbidden call, a version conflict, or a statement that other work has failed.
 
     Attributes:
         has_ended: True once the transaction accepts no more statements.
@@ -44,7 +46,7 @@ class TransactionGuard:
     def inside(self) -> Iterator[None]:
         """Mark the block as application code in this transaction.
 
-        If the block makes a forbidden call, that call's error replaces the block's result or error.
+        An error that is recorded during the block replaces the block's result or error.
         """
         token = _current.set(self)
         self._depth += 1
@@ -87,6 +89,11 @@ class TransactionGuard:
         self._error = error
         raise error
 
+    def record(self, error: Exception) -> None:
+        """Record an error that the database driver is raising. An earlier error stays."""
+        if self._error is None:
+            self._error = error
+
     def check_statement(self, sql: str) -> None:
         """Forbid SQL that would end the transaction."""
         if _ends_transaction(sql):
@@ -96,11 +103,11 @@ class TransactionGuard:
             )
 
     def has_raised(self, error: BaseException) -> bool:
-        """Return whether an error is the one that `fail` has recorded."""
+        """Return whether an error is the one that has been recorded."""
         return error is self._error
 
     def raise_if_failed(self) -> None:
-        """Raise the error that `fail` has recorded, if there is one."""
+        """Raise the error that has been recorded, if there is one."""
         if self._error is not None:
             raise self._error
 
@@ -141,6 +148,20 @@ def forbid_inside_transaction(
     guard = _current.get()
     if guard is not None and guard.is_active:
         guard.forbid(attempt, remedy)
+
+
+def forbid_second_writer() -> None:
+    """Like `forbid_inside_transaction`, for a write on a connection other than the transaction's."""
+    forbid_inside_transaction(
+        "write or lock rows on a second connection", "use `tx.session` or `tx.connection`"
+    )
+
+
+def fail_transaction(error: Exception) -> None:
+    """Make the caller's transaction fail with an error, if there is one, even if its code catches the error."""
+    guard = _current.get()
+    if guard is not None and guard.is_active:
+        guard.record(error)
 
 
 @contextmanager

@@ -36,6 +36,11 @@ EventListener = Callable[["Transaction", Any, Any], None]
 # Receives the aggregates whose events have committed, each with the version that was written.
 CommitListener = Callable[[Sequence[tuple[Any, int]]], None]
 
+CHANGED_IN_SAVEPOINT = (
+    "a savepoint in which an aggregate was added or changed was rolled back, which cannot undo that"
+    " change in memory: call `tx.add` and `record` after the block of `begin_nested()`"
+)
+
 log = get_logger(__name__)
 
 
@@ -73,6 +78,7 @@ def add(tx: "Transaction", aggregate: Aggregate) -> None:
     aggregates = _get_tracked(tx.unit).aggregates
     check_new(aggregate, aggregates)
 
+    tx.unit.forbid_rollback(CHANGED_IN_SAVEPOINT)
     aggregates[cls, aggregate.id] = aggregate
     set_recorder(aggregate, partial(_on_record, tx, aggregate))
 
@@ -216,6 +222,7 @@ def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
                     extra=extra,
                 )
 
+    tx.unit.forbid_rollback(CHANGED_IN_SAVEPOINT)
     tx.unit.defer(_write_changes, None)
 
 

@@ -7,6 +7,7 @@
 * `setbacks`: the locks that help an invocation which keeps losing conflicts.
 * `invocations`: calls the handlers of one transaction, and discards the writes of those that refuse.
 * `watchdog`: calls one function, with its timeout.
+* `handler_timer`: that timeout, which leaves out the waits for locks.
 * `group_commit`: several invocations in one transaction, for a handler that asks for it.
 * `signatures`: checks a function where it is declared.
 """

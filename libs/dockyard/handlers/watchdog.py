@@ -5,9 +5,10 @@ import math
 import traceback
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from dockyard.batching.batcher import MONOTONIC
@@ -28,7 +29,7 @@ from dockyard.errors import (
     list_errors,
 )
 from dockyard.eventsourcing.aggregate import checking_aggregates
-from dockyard.process.progress import report_progress
+from dockyard.handlers.handler_timer import LOCK_CHECK_SECONDS, HandlerTimer
 from dockyard.request.time_limits import TimeLimit, handler_time_limit
 from dockyard.settings import ServiceSettings
 from dockyard.telemetry.logs import get_logger
@@ -67,10 +68,17 @@ class Invocation(Generic[R]):
 
 @dataclass(frozen=True, slots=True)
 class _MissedLimit:
-    """A time limit that has passed. If it was a handler's own, `stack` shows where the handler was waiting."""
+    """A time limit that has passed.
+
+    Attributes:
+        seconds: Its length.
+        stack: Where the handler was waiting, if the limit was a handler's own.
+        is_due_to_locks: True if the handler has waited for locks for so long that it did not get all of its time.
+    """
 
     seconds: float
-    stack: str | None
+    stack: str | None = None
+    is_due_to_locks: bool = False
 
 
 class Watchdog:
@@ -80,7 +88,7 @@ class Watchdog:
         settings: Provide the default timeout.
         connection: The connection of the handlers' transaction. It is kept alive while they run, and closed after a
             timeout, so that not even a handler that ignores its cancellation can write.
-        lock_deadline: A handler that waits for a lock at this monotonic time is abandoned too. Its caller would soon
+        lock_deadline: A handler that waits for a lock after this monotonic time is abandoned too. Its caller would soon
             stop waiting, and count the attempt because it does not know the cause.
     """
 
@@ -96,12 +104,14 @@ class Watchdog:
         self._loop = asyncio.get_running_loop()
         self._timed_out: asyncio.Future[_MissedLimit] = self._loop.create_future()
         self._name = "a handler"
+        self._timer: HandlerTimer | None = None
 
     async def run(self, work: Coroutine[Any, Any, R]) -> R:
         """Run `work`, which uses `invoke`, in a new task, and return its result.
 
         Raises:
-            LockTimeoutError: If a time limit passes while the handler waits for another transaction's lock.
+            LockTimeoutError: If a time limit passes while the handler waits for another transaction's lock, or
+                because it has waited.
             HandlerTimeoutError: If a time limit passes at any other moment, or `time_out` is called.
             HandlerAbortedError: If a handler raises something that is not an `Exception`.
         """
@@ -131,10 +141,8 @@ class Watchdog:
         variables.run(handler_time_limit.set, TimeLimit.after(seconds, seconds))
 
         handler = self._loop.create_task(_invoke(invocation, self._connection), context=variables)
-        timer = None
-        if seconds < math.inf:
-            timer = self._loop.call_later(seconds, self.time_out, seconds, handler)
-        report_progress(seconds)
+        timer = HandlerTimer(seconds, partial(self._time_out_handler, handler))
+        self._timer = timer
 
         try:
             result = await handler  # A cancellation of this task is passed on to the handler.
@@ -145,23 +153,25 @@ class Watchdog:
             remedy = "only the function of a `service.external_action` can; a saga can also wait for a signal"
             raise TypeError(f"{invocation.name} must not raise PendingError: {remedy}") from error
         finally:
-            if timer is not None:
-                timer.cancel()
+            timer.cancel()
+            self._timer = None
 
         if self._timed_out.done():  # The handler has ignored its cancellation.
             raise asyncio.CancelledError
         return result
 
-    def time_out(self, seconds: float, handler: "asyncio.Task[Any] | None" = None) -> None:
-        """Abandon the work, because it has missed a limit of `seconds`: that of a `handler`, or that of its group."""
-        if self._timed_out.done() or (handler is not None and handler.done()):
+    def time_out(self, seconds: float) -> None:
+        """Abandon the work, because its group has missed a limit of `seconds`."""
+        if not self._timed_out.done():
+            self._timed_out.set_result(_MissedLimit(seconds))
+
+    def _time_out_handler(self, handler: "asyncio.Task[Any]", timer: HandlerTimer) -> None:
+        if self._timed_out.done() or handler.done():
             return
 
-        stack = None
-        if handler is not None:
-            frames = traceback.StackSummary.extract(_walk_frames(handler.get_coro()))
-            stack = "".join(frames.format())
-        self._timed_out.set_result(_MissedLimit(seconds, stack))
+        frames = traceback.StackSummary.extract(_walk_frames(handler.get_coro()))
+        stack = "".join(frames.format())
+        self._timed_out.set_result(_MissedLimit(timer.seconds, stack, timer.is_cut_short))
 
     async def _supervise(self, task: "asyncio.Task[Any]") -> None:
         """Wait for the task to end. If a time limit comes first, raise the error that names the cause."""
@@ -180,19 +190,31 @@ class Watchdog:
     async def _watch_transaction(
         self, connection: Connection, endings: list["asyncio.Future[Any]"]
     ) -> None:
+        """Keep the transaction alive until one of `endings`, and check regularly whether it waits for a lock."""
         connection.forget_pauses()
-        while not any(ending.done() for ending in endings):
-            if MONOTONIC() >= self._lock_deadline:
-                self._lock_deadline = math.inf
-                if await connection.check_blocked():
-                    raise _lock_wait_error(self._name)
+        interval_seconds = min(connection.keep_alive_seconds, LOCK_CHECK_SECONDS)
 
-            seconds = min(connection.keep_alive_seconds, self._lock_deadline - MONOTONIC())
+        while True:
+            seconds_left = self._lock_deadline - MONOTONIC()
+            seconds = seconds_left if 0 < seconds_left < interval_seconds else interval_seconds
             await asyncio.wait(endings, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
             if self._timed_out.done():
                 connection.note_use()
-            else:
-                await connection.keep_alive()
+                return
+
+            await connection.keep_alive()
+            if any(ending.done() for ending in endings):
+                return
+            await self._check_lock_wait(connection)
+
+    async def _check_lock_wait(self, connection: Connection) -> None:
+        if not await connection.check_blocked():
+            return
+
+        if MONOTONIC() >= self._lock_deadline:
+            raise _lock_wait_error(self._name)
+        if self._timer is not None:
+            self._timer.note_lock_wait()
 
     async def _report_timeout(self, limit: _MissedLimit) -> DockyardError:
         error = HandlerTimeoutError(f"{self._name} did not finish within {limit.seconds:g} s")
@@ -200,8 +222,13 @@ class Watchdog:
             return error
 
         connection = self._connection
-        if connection is not None and (connection.was_blocked or await connection.check_blocked()):
-            return _lock_wait_error(self._name)
+        if connection is not None:
+            # If the handler has caught an error that fails its transaction, that error came first.
+            with _explaining_statement_timeouts(self._name, connection):
+                connection.guard.raise_if_failed()
+
+            if limit.is_due_to_locks or connection.was_blocked or await connection.check_blocked():
+                return _lock_wait_error(self._name)
 
         extra = {"handler": self._name, "timeout_seconds": limit.seconds, "waiting_at": limit.stack}
         log.error("handler timed out", extra=extra)
@@ -252,16 +279,26 @@ async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R
         ):
             raise first from group
         raise
+    except DATABASE_ERRORS:
+        with _explaining_statement_timeouts(invocation.name, connection):
+            raise
+
+
+@contextmanager
+def _explaining_statement_timeouts(name: str, connection: Connection | None) -> Iterator[None]:
+    """Replace the error of a statement that has timed out with one that says whether the handler is at fault."""
+    try:
+        yield
     except DATABASE_ERRORS as error:
         if sqlstate(error) != STATEMENT_TIMEOUT and not is_unanswered(error):
             raise
         if is_lock_timeout(error) or (connection is not None and connection.was_blocked):
-            raise _lock_wait_error(invocation.name) from error
+            raise _lock_wait_error(name) from error
 
-        log.exception("handler timed out in a statement", extra={"handler": invocation.name})
+        log.exception("handler timed out in a statement", extra={"handler": name})
         remedy = "the limit is DATABASE_STATEMENT_TIMEOUT_SECONDS, which `SET statement_timeout` can only lower"
         raise HandlerTimeoutError(
-            f"a statement of {invocation.name} did not finish in time; {remedy}"
+            f"a statement of {name} did not finish in time; {remedy}"
         ) from error
 
 

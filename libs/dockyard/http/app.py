@@ -38,6 +38,7 @@ from dockyard.clock import SystemClock
 from dockyard.db.errors import describe_unstorable_value
 from dockyard.errors import DockyardError, StartupError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
+from dockyard.http.early_responses import forbid_early_responses
 from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import JsonLimitsMiddleware
 from dockyard.http.limits import MAX_BODY_BYTES, SMALL_BODY_BYTES
@@ -235,8 +236,11 @@ class _ServiceApp(FastAPI):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if not self._has_started:
             self._has_started = True
-            # Added last, so that it is outside the application's own middleware, which then sees the errors of routes.
             apps = [self, *find_mounted_apps(self)]
+            for app in apps:
+                forbid_early_responses(app)
+
+            # Added last, so that it is outside the application's own middleware, which then sees the errors of routes.
             self.add_middleware(
                 _MetadataAndMetricsMiddleware, priority=self.state.priority, apps=apps
             )

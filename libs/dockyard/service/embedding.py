@@ -25,6 +25,7 @@ from dockyard.clock import wait_for_event
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError
 from dockyard.http.app import require_owned_keys
+from dockyard.http.early_responses import forbid_early_responses
 from dockyard.http.problem_details import on_dockyard_error, to_http_status, to_problem_response
 from dockyard.http.server import HttpServer
 from dockyard.network.sockets import bind_http
@@ -124,6 +125,8 @@ def attach(app: FastAPI, service_app: FastAPI, settings: ServiceSettings) -> Ite
     mounted_apps = find_mounted_apps(app)
     for mounted in mounted_apps:
         mounted.exception_handlers.setdefault(DockyardError, on_dockyard_error)
+        forbid_early_responses(mounted)
+    forbid_early_responses(app)
 
     outer = app.middleware_stack or app.build_middleware_stack()
     inner = app.router.middleware_stack

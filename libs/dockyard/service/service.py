@@ -179,6 +179,9 @@ class Service(Generic[S]):
 
         Unlike a handler's, it is ended if it stays idle for `DATABASE_IDLE_TRANSACTION_TIMEOUT_SECONDS`, 3 by default.
 
+        A response cannot start inside the block. So a FastAPI dependency that yields the transaction needs
+        `Depends(..., scope="function")`, which ends the block before the response is sent.
+
         Args:
             session: The application's own session on asyncpg, whose transaction the block joins instead. The block is
                 then a savepoint, and what it does through `tx` commits if and when the session commits, after the
@@ -205,12 +208,17 @@ class Service(Generic[S]):
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[AsyncSession]:
-        """Open a SQLAlchemy session for queries. Raises `UnavailableError` if the database is unavailable.
+        """Open a SQLAlchemy session that only reads. To write, use `command` or `transaction`.
 
-        Inside a handler it is read-only, and does not see the handler's writes. Use `tx.session` there.
+        It has a connection until the block ends. Its objects are then detached, and keep their values. Inside a
+        handler it does not see the handler's writes, so use `tx.session` there.
+
+        Raises:
+            UnavailableError: If the database is unavailable.
+            RuntimeError: At once, if code adds, changes or deletes an object, or runs SQL that writes or locks rows.
         """
-        async with self.context.database.transaction() as connection:
-            yield connection.session
+        async with self.context.database.read_only_session() as session:
+            yield session
 
     @overload
     def resource(self, open_value: Callable[[ServiceContext], AsyncIterator[T]]) -> Resource[T]: ...

@@ -109,8 +109,8 @@ class Hotels:
         return await list_outcomes(self.service)
 
     async def scalar(self, query: str) -> Any:
-        async with self.service.session() as session:
-            return await session.scalar(text(query))
+        async with self.service.transaction() as tx:
+            return await tx.session.scalar(text(query))
 
 
 @pytest_asyncio.fixture

@@ -114,8 +114,8 @@ class Loans:
 
     async def query(self, sql: str, **params: object) -> list[Any]:
         """Run a query, and return its first column."""
-        async with self.service.session() as session:
-            return list(await session.scalars(text(sql), params))
+        async with self.service.context.database.transaction() as connection:
+            return list(await connection.session.scalars(text(sql), params))
 
     async def log(self, loan_id: str) -> list[str]:
         return await self.query(

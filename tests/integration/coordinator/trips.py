@@ -350,8 +350,8 @@ class Trips(Script):
 
     async def query(self, sql: str) -> list[Any]:
         """Run SQL in its own transaction, and return the first column."""
-        async with self.service.session() as session:
-            result = await session.execute(text(sql))
+        async with self.service.context.database.transaction() as connection:
+            result = await connection.session.execute(text(sql))
             return list(result.scalars()) if getattr(result, "returns_rows", True) else []
 
     async def until_lock_is_awaited(self) -> None:

@@ -283,7 +283,7 @@ async def lose_the_connection(app: Application, session: AsyncSession) -> None:
 
 
 async def roll_back_a_savepoint_inside_the_block(app: Application, session: AsyncSession) -> None:
-    with pytest.raises(RuntimeError, match="inside that savepoint"):  # noqa: PT012
+    with pytest.raises(RuntimeError, match="an aggregate was added"):  # noqa: PT012
         async with service.transaction(session) as tx:
             savepoint = await session.begin_nested()
             app.use(tx)
@@ -339,15 +339,17 @@ async def test_nothing_is_stored_or_started_unless_the_session_commits_it(app: A
     ]
 
 
-async def test_a_block_fails_if_a_savepoint_has_rolled_back_its_abort(app: Application) -> None:
-    async with app.session() as session:
-        saga_id = await app.write_everything(session)
+async def test_an_abort_that_a_savepoint_has_rolled_back_has_no_effect(app: Application) -> None:
+    saga_id = await app.start_waiting_saga()
 
-        with pytest.raises(RuntimeError, match="inside that savepoint"):  # noqa: PT012
-            async with service.transaction(session) as tx:
-                savepoint = await session.begin_nested()
-                assert await sagas.abort(tx, saga_id, "cancelled", "")
-                await savepoint.rollback()
+    async with app.session() as session, session.begin(), service.transaction(session) as tx:
+        savepoint = await session.begin_nested()
+        assert await sagas.abort(tx, saga_id, "cancelled", "")
+        await savepoint.rollback()
+        await sagas.signal(tx, saga_id, approval, Text(value="yes"))
+
+    assert await state_of(saga_id) == "completed"
+    assert await rows(app.url, "SELECT FROM events WHERE text = 'aborted'") == []
 
 
 async def test_only_the_blocks_that_were_not_rolled_back_take_effect(app: Application) -> None:

@@ -98,6 +98,12 @@ async def write_in_a_session(_: object) -> None:
         await session.execute(INSERT, VALUES)
 
 
+async def add_in_a_session(_: object) -> None:
+    async with service.session() as session:
+        with suppress(RuntimeError):
+            session.add(object())
+
+
 async def write_through_the_engine(_: object) -> None:
     async with service.context.database.engine.begin() as connection:
         await connection.execute(INSERT, VALUES)
@@ -144,6 +150,7 @@ MISTAKES: list[tuple[Work, str]] = [
     (defer_a_command, FUNCTION),
     (open_a_transaction, "use that transaction's `tx`"),
     (write_in_a_session, OWN_SESSION),
+    (add_in_a_session, OWN_SESSION),
     (write_through_the_engine, OWN_SESSION),
     (lambda _: service.context.database.execute_write(INSERT, VALUES), OWN_SESSION),
     (lambda tx: tx.session.execute(text("/* now */ commit")), END),
@@ -208,7 +215,7 @@ async def test_reads_and_work_after_the_commit_stay_allowed(run_notes: Any) -> N
         saga_ids.append(tx.new_id("note"))
         sagas.start(tx, saga, saga_ids[0], Note("step"))
         group.create_task(credit_later())
-        tx.after_commit(lambda: group.create_task(write_in_a_session(None)))
+        tx.after_commit(lambda: group.create_task(open_a_transaction(None)))
 
     async with run_notes(service) as running:
         async with asyncio.TaskGroup() as group:

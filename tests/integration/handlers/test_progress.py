@@ -4,6 +4,7 @@ import asyncio
 import threading
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Any
 
 import pytest
 from sqlalchemy import select, text
@@ -14,7 +15,7 @@ from dockyard.handlers import executor
 from dockyard.handlers.watchdog import Invocation, run_handler
 from tests.conftest import DatabaseFactory
 from tests.support.running_service import describe, rows, run_service, together
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 SEED_SQL = ("CREATE TABLE counters AS SELECT generate_series(1, 100) AS id, 0 AS value",)
 # A quick writer. It would wait for a handler that has locked the row, so the test leaves it out then.
@@ -143,6 +144,61 @@ async def test_a_wait_for_a_lock_is_reported_as_that_whichever_limit_ends_it(
     assert await rows(url, "SELECT value FROM counters WHERE id = 1") == [
         (2 if lock == ADD else 1,)
     ]
+
+
+@pytest.mark.parametrize(
+    ("wait_seconds", "work_seconds", "expected"),
+    [
+        pytest.param(1.5, 1, "done", id="gets its own time"),
+        pytest.param(1, 600, "handler-timeout", id="uses up its own time"),
+        pytest.param(3, 1.5, "database-busy", id="reaches twice its timeout"),
+    ],
+)
+@pytest.mark.real_timeouts
+async def test_a_wait_for_a_lock_does_not_use_up_the_timeout(
+    url: str, wait_seconds: float, work_seconds: float, expected: str
+) -> None:
+    service = Service("counters")
+    has_begun = asyncio.Event()
+
+    @service.command(timeout_seconds=2)
+    async def add(tx: Transaction, work: Work) -> None:
+        has_begun.set()
+        await tx.session.execute(text(ADD))
+        await work_for(work_seconds)
+
+    # Pings are rare with this idle timeout, and the wait must still be noticed.
+    settings: dict[str, Any] = {"database_idle_transaction_timeout_seconds": 600}
+    async with (
+        run_service(service, url, **settings) as running,
+        asyncio.TaskGroup() as tasks,
+        running.locking(ADD),
+    ):
+        outcomes = tasks.create_task(together(add(Work(), key=None)))
+        await has_begun.wait()
+        await work_for(wait_seconds)
+
+    assert list(map(describe, outcomes.result())) == [expected]
+
+
+@pytest.mark.real_timeouts
+async def test_a_wait_that_begins_shortly_before_the_callers_timeout_is_reported(url: str) -> None:
+    service = Service("counters")
+
+    @service.action(Action("counters", "add", request=Work), timeout_seconds=600)
+    async def add(tx: Transaction, work: Work) -> None:
+        await tx.session.execute(text("SET LOCAL lock_timeout = 0"))
+        await work_for(2)
+        await tx.session.execute(text(ADD))
+
+    async with (
+        run_service(service, url, database_statement_timeout_seconds=600) as running,
+        running.locking(ADD),
+        asyncio.timeout(WAIT_TIMEOUT_SECONDS),
+    ):
+        (outcome,) = await together(running.execute(add.action, "first", Work(), caller_seconds=2))
+
+    assert describe(outcome) == "database-busy"
 
 
 @pytest.mark.parametrize("afterwards", ["writes", "waits", "returns"])

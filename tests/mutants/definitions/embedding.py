@@ -34,8 +34,8 @@ MUTANTS = (
     Mutant(
         "a block commits what was buffered in a savepoint that was rolled back",
         UNIT,
-        "if self._is_partly_rolled_back:",
-        "if False:",
+        '(self._session, "after_transaction_end", undo_log.after_transaction_end),',
+        "",
         NOT_COMMITTED,
     ),
     Mutant(

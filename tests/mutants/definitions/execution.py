@@ -16,8 +16,122 @@ OUTCOMES = "tests/integration/handlers/test_outcomes.py"
 EQUIVALENCE = "tests/integration/handlers/test_serial_equivalence.py::test_group_commit_changes_no_result_and_no_row"
 SAME_INPUT = "tests/integration/handlers/test_same_input.py"
 STOPPED = "tests/integration/eventsourcing/test_stopped_projection.py"
+CAUGHT = "tests/integration/handlers/test_caught_errors.py"
+CAUGHT_LOCK_TIMEOUT = f"{CAUGHT}::test_dockyards_lock_timeout_fails_a_handler_that_catches_it"
+CAUGHT_OWN_ERRORS = f"{CAUGHT}::test_a_handler_may_catch_the_errors_that_it_has_asked_for"
+LOCK_WAIT = f"{PROGRESS}::test_a_wait_for_a_lock_does_not_use_up_the_timeout"
+SAVEPOINTS = "tests/integration/handlers/test_savepoints.py"
+DISCARDS = f"{SAVEPOINTS}::test_a_rollback_discards_only_what_its_savepoint_did[block]"
+SESSION = "tests/integration/handlers/test_read_only_session.py"
+READ_ONLY = f"{SESSION}::test_a_write_fails_at_once_and_replaces_no_connection"
+RESPONSES = "tests/integration/edge/test_early_responses.py"
 
 MUTANTS = (
+    Mutant(
+        "a response starts inside a transaction",
+        "libs/dockyard/http/app.py",
+        "forbid_early_responses(app)",
+        "pass",
+        (f"{RESPONSES}::test_a_dependency_that_would_commit_after_the_response_is_refused",),
+    ),
+    Mutant(
+        "a response of an application with an embedded service starts inside a transaction",
+        "libs/dockyard/service/embedding.py",
+        "forbid_early_responses(mounted)",
+        "pass",
+        (f"{RESPONSES}::test_an_application_with_an_embedded_service_has_the_same_rule",),
+    ),
+    Mutant(
+        "a session for queries can write in SQL",
+        "libs/dockyard/db/connection.py",
+        '{BEGIN} READ ONLY"',
+        '{BEGIN}"',
+        (READ_ONLY,),
+    ),
+    Mutant(
+        "a session for queries accepts a change to an object",
+        "libs/dockyard/db/read_only_session.py",
+        "_watch_attributes(state.mapper)",
+        "pass",
+        (READ_ONLY,),
+    ),
+    Mutant(
+        "a handler can catch Dockyard's lock timeout",
+        "libs/dockyard/db/connection.py",
+        "fail_transaction(error)",
+        "pass",
+        (CAUGHT_LOCK_TIMEOUT,),
+    ),
+    Mutant(
+        "a handler's own lock timeout outlasts the savepoint that set it",
+        "libs/dockyard/db/own_timeouts.py",
+        "is_restoring or ",
+        "",
+        (CAUGHT_LOCK_TIMEOUT,),
+    ),
+    Mutant(
+        "a handler cannot catch its own lock timeout",
+        "libs/dockyard/db/connection.py",
+        "if self._own_timeouts.has_changed(state):",
+        "if False:",
+        (CAUGHT_OWN_ERRORS,),
+    ),
+    Mutant(
+        "a handler cannot catch the error of NOWAIT",
+        "libs/dockyard/db/errors.py",
+        " == TIMEOUT_FUNCTION",
+        ' != ""',
+        (CAUGHT_OWN_ERRORS,),
+    ),
+    Mutant(
+        "a handler that has caught a lock timeout is blamed for timing out later",
+        "libs/dockyard/handlers/watchdog.py",
+        "connection.guard.raise_if_failed()",
+        "pass",
+        (f"{CAUGHT}::test_a_handler_that_goes_on_until_its_timeout_is_not_blamed",),
+    ),
+    Mutant(
+        "a wait for a lock uses up a handler's timeout",
+        "libs/dockyard/handlers/watchdog.py",
+        "self._timer.note_lock_wait()",
+        "pass",
+        (f"{LOCK_WAIT}[gets its own time]",),
+    ),
+    Mutant(
+        "a handler that has waited for all of its timeout is blamed",
+        "libs/dockyard/handlers/watchdog.py",
+        "limit.is_due_to_locks or ",
+        "",
+        (f"{LOCK_WAIT}[reaches twice its timeout]",),
+    ),
+    Mutant(
+        "a savepoint that is rolled back keeps its buffered writes",
+        "libs/dockyard/context/unit_of_work.py",
+        "del items[kept_count:]",
+        "pass",
+        (DISCARDS,),
+    ),
+    Mutant(
+        "a savepoint that is rolled back keeps its callbacks",
+        "libs/dockyard/context/unit_of_work.py",
+        "del self.callbacks[kept_count:]",
+        "pass",
+        (DISCARDS,),
+    ),
+    Mutant(
+        "a savepoint in SQL keeps its buffered writes",
+        "libs/dockyard/db/connection.py",
+        "self.undo_log.before_statement(sql)",
+        "pass",
+        (DISCARDS,),
+    ),
+    Mutant(
+        "a savepoint that is rolled back keeps an aggregate's events",
+        "libs/dockyard/eventsourcing/tracking.py",
+        "tx.unit.forbid_rollback(CHANGED_IN_SAVEPOINT)\n    tx.unit.defer",
+        "tx.unit.defer",
+        (f"{SAVEPOINTS}::test_the_rollback_of_a_changed_aggregate_fails_the_transaction[block]",),
+    ),
     Mutant(
         "a stopped projection passes its failed event",
         "libs/dockyard/eventsourcing/checkpoint.py",

@@ -309,12 +309,7 @@ class CoordinatorRuntime:
                 invocation = Invocation(name_of(on_abort), on_abort, timeout_seconds)
                 await run_handler(self.context.settings, tx.connection, invocation)
 
-            if tx.connection.is_in_session_savepoint:
-                # The caller may still roll the abort back, so the saga's owner must read the row.
-                tx.after_commit(partial(self._watcher.publish_key, saga_id))
-            else:
-                tx.after_commit(partial(self._announce_abort, saga_id, failure))
-
+            tx.after_commit(partial(self._announce_abort, saga_id, failure))
             if row.status == WAITING:
                 await self.wake(tx, [saga_id])
 

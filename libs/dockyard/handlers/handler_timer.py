@@ -1,0 +1,65 @@
+"""The timeout of one invocation, which does not count the time for which it waits for locks.
+
+With a timeout of 4.5 s, a handler that has waited 3 s for a row times out after 7.5 s. However long
+it waits, it is ended after twice its timeout, so that it cannot keep its own locks for ever.
+"""
+
+import asyncio
+import math
+from collections.abc import Callable
+
+from dockyard.process.progress import report_progress
+
+# How often the watchdog asks the server whether a running handler waits for a lock.
+LOCK_CHECK_SECONDS = 0.25
+
+
+class HandlerTimer:
+    """A running timeout.
+
+    Args:
+        seconds: The handler's timeout. It may be infinite.
+        on_timeout: Called with this timer when the time is over.
+    """
+
+    def __init__(self, seconds: float, on_timeout: Callable[["HandlerTimer"], None]) -> None:
+        self.seconds = seconds
+        self._on_timeout = on_timeout
+        self._loop = asyncio.get_running_loop()
+        self._started_at = self._loop.time()
+
+        self._waited_seconds = 0.0
+        self._counted_until = self._started_at
+        self._handle: asyncio.TimerHandle | None = None
+
+        self._schedule()
+        report_progress(2 * seconds)
+
+    @property
+    def is_cut_short(self) -> bool:
+        """Whether the handler has waited for so long that it cannot get all of its own time."""
+        return self._waited_seconds > self.seconds
+
+    def note_lock_wait(self) -> None:
+        """Extend the timeout, because a check has found the handler waiting for a lock.
+
+        The wait may have begun just after the previous check, and may last until just before the next.
+        All of that time is counted, so that the error of the estimate favours the handler.
+        """
+        now = self._loop.time()
+        since = max(self._counted_until, now - LOCK_CHECK_SECONDS)
+        self._counted_until = now + LOCK_CHECK_SECONDS
+        self._waited_seconds += self._counted_until - since
+
+        self.cancel()
+        self._schedule()
+
+    def cancel(self) -> None:
+        """Stop the timer."""
+        if self._handle is not None:
+            self._handle.cancel()
+
+    def _schedule(self) -> None:
+        if self.seconds < math.inf:
+            due_at = self._started_at + self.seconds + min(self._waited_seconds, self.seconds)
+            self._handle = self._loop.call_at(due_at, self._on_timeout, self)
