@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import partial, wraps
+from functools import wraps
 from typing import Any, TypeVar, cast
 
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -86,12 +86,12 @@ class Transaction:
         It lasts until the transaction ends, or until the writes of an invocation are rolled back. Do not keep ORM
         objects here: `session.get` finds them without a query. See `group_commit`.
 
-        If a savepoint that uses `tx.cache` is rolled back, the entries are restored, but not a change inside a value.
+        The rollback of a savepoint restores the entries, but does not undo a change inside a value.
         """
-        cache: dict[Hashable, Any] = self.unit.cache.setdefault(Transaction, {})
-        undo_log = self.unit.connection.undo_log
-        if undo_log.is_recording:
-            undo_log.add(partial(_restore_entries, cache, dict(cache)))
+        if Transaction not in self.unit.cache:
+            self.unit.cache[Transaction] = self.connection.undo_log.create_dictionary()
+
+        cache: dict[Hashable, Any] = self.unit.cache[Transaction]
         return cache
 
     @property
@@ -256,11 +256,6 @@ class _ConnectionWriter:
     async def __call__(self, unit: UnitOfWork, items: list[Any]) -> None:
         with unit.connection.guard.inside():
             await self.write(unit.connection, items)
-
-
-def _restore_entries(cache: dict[Hashable, Any], entries: dict[Hashable, Any]) -> None:
-    cache.clear()
-    cache.update(entries)
 
 
 async def _require_started(unit: UnitOfWork, coroutines: Sequence[Any]) -> None:

@@ -485,6 +485,8 @@ class Connection:
 
     def _on_error(self, error: BaseException) -> None:
         """Handle a statement's error before the application's code gets it."""
+        self.undo_log.after_failed_statement()
+
         state = sqlstate(error)
         if state == READ_ONLY and self._is_read_only:
             refuse_write()
@@ -532,7 +534,7 @@ class Connection:
             if not self._has_begun:
                 await self._send_begin()
 
-            # The framework's own savepoints and timeouts are not followed.
+            # Outside application code, a timeout that a statement sets is Dockyard's.
             if is_inside_transaction():
                 self.undo_log.before_statement(sql)
                 if self._own_timeouts.is_affected_by(sql, values):

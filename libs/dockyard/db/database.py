@@ -4,7 +4,7 @@ See docs/operate/postgresql.md.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
@@ -17,8 +17,10 @@ from sqlalchemy.exc import DisconnectionError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.pool import ConnectionPoolEntry
 
+from dockyard.batching.batcher import Batcher
 from dockyard.clock import SystemClock
 from dockyard.db import postgres, replication
+from dockyard.db.batch_sql import integer_arrays
 from dockyard.db.connection import ON_ERROR, Connection, Rows, Values, quote_literal
 from dockyard.db.errors import (
     DATABASE_ERRORS,
@@ -70,7 +72,9 @@ DESCRIBE_SERVER = (
     "SELECT pg_backend_pid(), pg_postmaster_start_time(),"
     " current_setting('synchronous_standby_names') <> ''"
 )
-IS_BLOCKED = text("SELECT cardinality(pg_blocking_pids(:pid)) > 0")
+SELECT_BLOCKED = text(
+    "SELECT pid FROM unnest(:pids) AS pid WHERE cardinality(pg_blocking_pids(pid)) > 0"
+).bindparams(*integer_arrays("pids"))
 IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
 
 _monotonic = SystemClock().monotonic
@@ -160,6 +164,8 @@ class Database:
 
         self._timeouts = timeouts
         self._observer = observer or self
+        # However many handlers are slow, the checks take only one of the observer's connections.
+        self._lock_checks: Batcher[int, bool] = Batcher("lock checks", self._find_blocked)
         # Behind PgBouncer, the process id that the driver reports is not that of the server.
         self._backend_pids: WeakKeyDictionary[asyncpg.Connection[Any], int] = WeakKeyDictionary()
         self._background_slots = asyncio.Semaphore(max(2, int(pool_size * BACKGROUND_SHARE)))
@@ -294,6 +300,7 @@ class Database:
 
     async def close(self) -> None:
         """Close the idle connections of the database pool."""
+        await self._lock_checks.drain()
         await self.engine.dispose()
 
     @asynccontextmanager
@@ -314,14 +321,21 @@ class Database:
     async def _is_blocked(self, driver: "asyncpg.Connection[Any]") -> bool:
         """Return whether a connection of this pool waits for a lock, or False if the server does not say in time."""
         try:
-            async with (
-                asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS),
-                self._observer.read() as connection,
-            ):
-                pid = self._backend_pids[driver]
-                return bool(await connection.scalar(IS_BLOCKED, {"pid": pid}))
+            async with asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS):
+                return await self._observer._lock_checks.submit(self._backend_pids[driver])
         except (TimeoutError, UnavailableError):
             return False
+
+    async def _find_blocked(self, pids: Sequence[int]) -> list[bool]:
+        """Return for each of the server's processes whether it waits for a lock."""
+        try:
+            async with asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS), self.read() as connection:
+                rows = await connection.execute(SELECT_BLOCKED, {"pids": pids})
+        except TimeoutError:
+            return [False] * len(pids)
+
+        blocked = set(rows.column())
+        return [pid in blocked for pid in pids]
 
     async def _connect(self) -> "asyncpg.Connection[Any]":
         try:

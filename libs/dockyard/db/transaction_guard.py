@@ -197,7 +197,7 @@ def forbid_outside_change(attempt: str) -> None:
 
 
 def is_forbidden_call(error: BaseException) -> bool:
-    """Return whether the caller's transaction has raised an error to stop a forbidden call."""
+    """Return whether the caller's transaction has recorded an error, such as that of a forbidden call."""
     guard = _current.get()
     return guard is not None and guard.has_raised(error)
 

@@ -6,8 +6,8 @@ those back. Inside a savepoint, each of them therefore adds a function that reve
 
 import re
 from collections.abc import Callable
-from functools import lru_cache
-from typing import NamedTuple
+from functools import lru_cache, partial
+from typing import Any, NamedTuple
 
 from sqlalchemy.orm import Session, SessionTransaction
 
@@ -36,6 +36,9 @@ class UndoLog:
     def __init__(self) -> None:
         self._savepoints: list[_Savepoint] = []
         self._entries: list[Callable[[], object]] = []
+        self._dictionaries: list[dict[Any, Any]] = []
+        # The savepoints and entries from before the current statement's first RELEASE, if it has one.
+        self._before_release: tuple[list[_Savepoint], list[Callable[[], object]]] | None = None
 
     @property
     def is_recording(self) -> bool:
@@ -46,6 +49,13 @@ class UndoLog:
         """Call `undo` if an open savepoint is rolled back. Later entries are called first."""
         if self._savepoints:
             self._entries.append(undo)
+
+    def create_dictionary(self) -> dict[Any, Any]:
+        """Return an empty dictionary whose entries the rollback of a savepoint restores."""
+        dictionary: dict[Any, Any] = {}
+        self._dictionaries.append(dictionary)
+        self.add(dictionary.clear)
+        return dictionary
 
     def after_transaction_create(self, _session: Session, transaction: SessionTransaction) -> None:
         """Handle the session's event of this name, which may begin a savepoint."""
@@ -63,16 +73,31 @@ class UndoLog:
 
     def before_statement(self, sql: str) -> None:
         """Follow the commands SAVEPOINT, RELEASE and ROLLBACK TO in an application's SQL."""
+        self._before_release = None
+
         for command, name in _find_savepoint_commands(sql):
             if command == "SAVEPOINT":
                 self._begin(name)
             elif command == "RELEASE":
+                if self._before_release is None:
+                    self._before_release = (list(self._savepoints), self._entries)
                 self._release(name)
             else:
                 self._roll_back(name)
 
+    def after_failed_statement(self) -> None:
+        """Keep the savepoints open that the statement would have released."""
+        if self._before_release is not None:
+            self._savepoints, self._entries = self._before_release
+            self._before_release = None
+
     def _begin(self, key: SessionTransaction | str) -> None:
         self._savepoints.append(_Savepoint(key, len(self._entries)))
+        self._save_dictionaries()
+
+    def _save_dictionaries(self) -> None:
+        for dictionary in self._dictionaries:
+            self.add(partial(_restore, dictionary, dict(dictionary)))
 
     def _release(self, key: SessionTransaction | str | None) -> None:
         """End a savepoint and those inside it. Their entries now belong to the enclosing one."""
@@ -82,7 +107,7 @@ class UndoLog:
 
         del self._savepoints[index:]
         if not self._savepoints:
-            self._entries.clear()
+            self._entries = []
 
     def _roll_back(self, key: SessionTransaction | str) -> None:
         """Undo all that has happened since a savepoint began. As in SQL, the savepoint stays open."""
@@ -94,12 +119,18 @@ class UndoLog:
         while len(self._entries) > self._savepoints[index].position:
             undo = self._entries.pop()
             undo()
+        self._save_dictionaries()
 
     def _find(self, key: SessionTransaction | str | None) -> int | None:
         for index in reversed(range(len(self._savepoints))):
             if self._savepoints[index].key == key:
                 return index
         return None
+
+
+def _restore(dictionary: dict[Any, Any], entries: dict[Any, Any]) -> None:
+    dictionary.clear()
+    dictionary.update(entries)
 
 
 @lru_cache(maxsize=512)

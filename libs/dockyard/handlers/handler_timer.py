@@ -9,6 +9,7 @@ import math
 from collections.abc import Callable
 
 from dockyard.process.progress import report_progress
+from dockyard.request.time_limits import TimeLimit
 
 # How often the watchdog asks the server whether a running handler waits for a lock.
 LOCK_CHECK_SECONDS = 0.25
@@ -18,12 +19,13 @@ class HandlerTimer:
     """A running timeout.
 
     Args:
-        seconds: The handler's timeout. It may be infinite.
+        limit: The handler's timeout, which may be infinite. The timer moves its end, for circuit breakers to see.
         on_timeout: Called with this timer when the time is over.
     """
 
-    def __init__(self, seconds: float, on_timeout: Callable[["HandlerTimer"], None]) -> None:
-        self.seconds = seconds
+    def __init__(self, limit: TimeLimit, on_timeout: Callable[["HandlerTimer"], None]) -> None:
+        self.seconds = limit.timeout_seconds
+        self._limit = limit
         self._on_timeout = on_timeout
         self._loop = asyncio.get_running_loop()
         self._started_at = self._loop.time()
@@ -33,7 +35,7 @@ class HandlerTimer:
         self._handle: asyncio.TimerHandle | None = None
 
         self._schedule()
-        report_progress(2 * seconds)
+        report_progress(2 * self.seconds)
 
     @property
     def is_cut_short(self) -> bool:
@@ -61,5 +63,6 @@ class HandlerTimer:
 
     def _schedule(self) -> None:
         if self.seconds < math.inf:
-            due_at = self._started_at + self.seconds + min(self._waited_seconds, self.seconds)
-            self._handle = self._loop.call_at(due_at, self._on_timeout, self)
+            extra_seconds = min(self._waited_seconds, self.seconds)
+            self._limit.ends_at = self._started_at + self.seconds + extra_seconds
+            self._handle = self._loop.call_at(self._limit.ends_at, self._on_timeout, self)

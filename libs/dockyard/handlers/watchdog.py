@@ -73,7 +73,7 @@ class _MissedLimit:
     Attributes:
         seconds: Its length.
         stack: Where the handler was waiting, if the limit was a handler's own.
-        is_due_to_locks: True if the handler has waited for locks for so long that it did not get all of its time.
+        is_due_to_locks: True if the handler did not get all of its time, because it has waited for locks.
     """
 
     seconds: float
@@ -138,10 +138,11 @@ class Watchdog:
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
         seconds += self._settings.breakpoint_seconds
         variables = invocation.variables.copy()
-        variables.run(handler_time_limit.set, TimeLimit.after(seconds, seconds))
+        limit = TimeLimit.after(seconds, seconds)
+        variables.run(handler_time_limit.set, limit)
 
         handler = self._loop.create_task(_invoke(invocation, self._connection), context=variables)
-        timer = HandlerTimer(seconds, partial(self._time_out_handler, handler))
+        timer = HandlerTimer(limit, partial(self._time_out_handler, handler))
         self._timer = timer
 
         try:
@@ -190,33 +191,49 @@ class Watchdog:
     async def _watch_transaction(
         self, connection: Connection, endings: list["asyncio.Future[Any]"]
     ) -> None:
-        """Keep the transaction alive until one of `endings`, and check regularly whether it waits for a lock."""
+        """Keep the transaction alive until one of `endings`. If that takes a while, also watch for lock waits."""
         connection.forget_pauses()
-        interval_seconds = min(connection.keep_alive_seconds, LOCK_CHECK_SECONDS)
+        lock_checks = None
 
+        try:
+            while not any(ending.done() for ending in endings):
+                seconds = min(connection.keep_alive_seconds, self._seconds_to_lock_check())
+                done, _ = await asyncio.wait(
+                    endings, timeout=seconds, return_when=asyncio.FIRST_COMPLETED
+                )
+                if not done and lock_checks is None:
+                    # In a task of its own, so that a slow check delays neither a ping nor the commit.
+                    lock_checks = self._loop.create_task(self._check_lock_waits(connection))
+
+                if self._timed_out.done():
+                    connection.note_use()
+                else:
+                    await connection.keep_alive()
+        finally:
+            if lock_checks is not None:
+                lock_checks.cancel()
+
+    async def _check_lock_waits(self, connection: Connection) -> None:
+        """Extend the handler's timeout while it waits for a lock, or abandon it after `lock_deadline`."""
         while True:
-            seconds_left = self._lock_deadline - MONOTONIC()
-            seconds = seconds_left if 0 < seconds_left < interval_seconds else interval_seconds
-            await asyncio.wait(endings, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+            is_blocked = await connection.check_blocked()
             if self._timed_out.done():
-                connection.note_use()
                 return
 
-            await connection.keep_alive()
-            if any(ending.done() for ending in endings):
-                return
-            await self._check_lock_wait(connection)
+            if is_blocked and MONOTONIC() >= self._lock_deadline:
+                self._timed_out.set_result(_MissedLimit(0, is_due_to_locks=True))
+            elif is_blocked and self._timer is not None:
+                self._timer.note_lock_wait()
+            await asyncio.sleep(self._seconds_to_lock_check())
 
-    async def _check_lock_wait(self, connection: Connection) -> None:
-        if not await connection.check_blocked():
-            return
-
-        if MONOTONIC() >= self._lock_deadline:
-            raise _lock_wait_error(self._name)
-        if self._timer is not None:
-            self._timer.note_lock_wait()
+    def _seconds_to_lock_check(self) -> float:
+        seconds_left = self._lock_deadline - MONOTONIC()
+        return seconds_left if 0 < seconds_left < LOCK_CHECK_SECONDS else LOCK_CHECK_SECONDS
 
     async def _report_timeout(self, limit: _MissedLimit) -> DockyardError:
+        if limit.is_due_to_locks:
+            return _lock_wait_error(self._name)
+
         error = HandlerTimeoutError(f"{self._name} did not finish within {limit.seconds:g} s")
         if limit.stack is None:  # The invocations of a group run again, whatever the cause.
             return error
@@ -227,7 +244,7 @@ class Watchdog:
             with _explaining_statement_timeouts(self._name, connection):
                 connection.guard.raise_if_failed()
 
-            if limit.is_due_to_locks or connection.was_blocked or await connection.check_blocked():
+            if connection.was_blocked or await connection.check_blocked():
                 return _lock_wait_error(self._name)
 
         extra = {"handler": self._name, "timeout_seconds": limit.seconds, "waiting_at": limit.stack}

@@ -236,11 +236,10 @@ class _ServiceApp(FastAPI):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if not self._has_started:
             self._has_started = True
-            apps = [self, *find_mounted_apps(self)]
-            for app in apps:
-                forbid_early_responses(app)
+            forbid_early_responses(self)
 
             # Added last, so that it is outside the application's own middleware, which then sees the errors of routes.
+            apps = [self, *find_mounted_apps(self)]
             self.add_middleware(
                 _MetadataAndMetricsMiddleware, priority=self.state.priority, apps=apps
             )

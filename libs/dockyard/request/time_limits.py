@@ -13,12 +13,12 @@ MIN_TIMEOUT_SHARE = 0.5
 TIMER_TOLERANCE_SECONDS = 0.005
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class TimeLimit:
     """The description of a timeout that other code enforces.
 
     Attributes:
-        ends_at: The event loop's time at which it passes.
+        ends_at: The event loop's time at which it passes. A handler's moves later while it waits for a lock.
         timeout_seconds: Its whole length. Infinity for a remote client's deadline, for which no call is blamed.
     """
 

@@ -125,7 +125,6 @@ def attach(app: FastAPI, service_app: FastAPI, settings: ServiceSettings) -> Ite
     mounted_apps = find_mounted_apps(app)
     for mounted in mounted_apps:
         mounted.exception_handlers.setdefault(DockyardError, on_dockyard_error)
-        forbid_early_responses(mounted)
     forbid_early_responses(app)
 
     outer = app.middleware_stack or app.build_middleware_stack()

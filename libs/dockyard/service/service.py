@@ -43,6 +43,7 @@ from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.repository import Repository
 from dockyard.handlers.executor import HandlerOptions
 from dockyard.handlers.signatures import check_handler, name_of
+from dockyard.http.early_responses import tracking_block
 from dockyard.http.json_bodies import DEFAULT_JSON_LIMITS, JsonLimits
 from dockyard.messaging.external_subscriber import ExternalHandler, ExternalSubscription
 from dockyard.messaging.subscriptions import (
@@ -203,7 +204,8 @@ class Service(Generic[S]):
         context = self.registry.context
         opening = open_unit(context) if session is None else join_session(context, session)
         async with opening as unit:
-            with unit.connection.guard.inside(), checking_aggregates():
+            guard = unit.connection.guard
+            with guard.inside(), tracking_block(guard), checking_aggregates():
                 yield Transaction(unit)
 
     @asynccontextmanager

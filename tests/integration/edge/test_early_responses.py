@@ -1,7 +1,7 @@
 """G13: a response does not start while the transaction of its request can still fail."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import Annotated, Any
 
 import httpx
@@ -9,6 +9,7 @@ import pytest
 from fastapi import Depends, FastAPI, Request, Response, Security, WebSocket
 from fastapi.middleware.gzip import GZipMiddleware
 from fastapi.responses import StreamingResponse
+from fastapi.routing import APIRoute
 from fastapi.sse import EventSourceResponse
 from sqlalchemy import select, text
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -16,6 +17,7 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
 from dockyard import Service, Transaction, UnavailableError, anonymous
+from dockyard.auth import protect
 from examples.how_to import fastapi_dependencies
 from examples.how_to.fastapi_dependencies import Wallet
 from tests.conftest import DatabaseFactory
@@ -50,6 +52,18 @@ async def pass_on(
     return await call_next(request)
 
 
+class ShieldedRoute(APIRoute):
+    """A route that runs with its dependencies in a task of its own."""
+
+    def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
+        handle = super().get_route_handler()
+
+        async def handle_in_a_task(request: Request) -> Response:
+            return await asyncio.shield(handle(request))
+
+        return handle_in_a_task
+
+
 def add_deposit_routes(app: FastAPI, service: Service[Any]) -> None:
     """Add routes behind middleware that holds a response back, and sends it from another task."""
     get_transaction = as_dependency(service)
@@ -72,19 +86,23 @@ def add_deposit_routes(app: FastAPI, service: Service[Any]) -> None:
         await tx.session.execute(DEPOSIT)
 
 
-def add_routes_and_mount(app: FastAPI, service: Service[Any]) -> None:
-    mounted = FastAPI(openapi_url=None)
-    add_deposit_routes(mounted, service)
-    add_deposit_routes(app, service)
+def add_routes_and_mounts(app: FastAPI, service: Service[Any]) -> None:
+    mounted, wrapped, shielded = (FastAPI(openapi_url=None) for _ in range(3))
+    shielded.router.route_class = ShieldedRoute
+    for target in (app, mounted, wrapped, shielded):
+        add_deposit_routes(target, service)
+
     app.mount("/mounted", mounted)
+    app.mount("/wrapped", protect(GZipMiddleware(wrapped), *OPEN))
+    app.mount("/shielded", shielded)
 
 
-@pytest.mark.parametrize("prefix", ["", "/mounted"])
+@pytest.mark.parametrize("prefix", ["", "/mounted", "/wrapped", "/shielded"])
 async def test_a_dependency_that_would_commit_after_the_response_is_refused(
     url: str, prefix: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     service = Service("bank")
-    add_routes_and_mount(service.app, service)
+    add_routes_and_mounts(service.app, service)
 
     async with run_service(service, url), serve_http(service.app) as http:
         for path in ("/late", "/late-stream"):
@@ -103,7 +121,7 @@ async def test_an_application_with_an_embedded_service_has_the_same_rule(
 ) -> None:
     service = Service("bank", embedded=True)
     app = FastAPI()
-    add_routes_and_mount(app, service)
+    add_routes_and_mounts(app, service)
 
     async with (
         service.lifespan(app, database_url=url, **with_test_timeouts()),

@@ -11,6 +11,7 @@ from sqlalchemy import select, text
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Action, Service, Transaction, UnavailableError
+from dockyard.db import Connection
 from dockyard.handlers import executor
 from dockyard.handlers.watchdog import Invocation, run_handler
 from tests.conftest import DatabaseFactory
@@ -199,6 +200,26 @@ async def test_a_wait_that_begins_shortly_before_the_callers_timeout_is_reported
         (outcome,) = await together(running.execute(add.action, "first", Work(), caller_seconds=2))
 
     assert describe(outcome) == "database-busy"
+
+
+async def test_a_slow_check_for_a_lock_wait_delays_no_commit(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service = Service("counters")
+    is_checking = asyncio.Event()
+
+    async def never_respond(_connection: Connection) -> bool:
+        is_checking.set()
+        return await asyncio.Event().wait()
+
+    @service.command()
+    async def add(tx: Transaction, work: Work) -> None:
+        await tx.session.execute(text(ADD))
+        await is_checking.wait()
+
+    monkeypatch.setattr(Connection, "check_blocked", never_respond)
+    async with run_service(service, url), asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        await add(Work(), key=None)
 
 
 @pytest.mark.parametrize("afterwards", ["writes", "waits", "returns"])

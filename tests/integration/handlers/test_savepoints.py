@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from sqlalchemy import text
-from sqlalchemy.exc import IntegrityError
+from sqlalchemy.exc import DBAPIError, IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import RejectedError, Saga, Service, Transaction
@@ -129,6 +129,15 @@ async def in_sql(session: AsyncSession) -> AsyncIterator[None]:
     await session.execute(text("ROLLBACK WORK TO SAVEPOINT Mine"))
 
 
+@asynccontextmanager
+async def after_a_failed_release_in_sql(session: AsyncSession) -> AsyncIterator[None]:
+    await session.execute(text("SAVEPOINT mine"))
+    yield
+    for statement in ("SELECT 1 / 0", "RELEASE mine", "ROLLBACK TO mine"):
+        with suppress(DBAPIError):
+            await session.execute(text(statement))
+
+
 ROLLBACKS: list[Savepoint] = [
     after_an_error,
     after_a_failed_release,
@@ -165,13 +174,17 @@ async def test_a_rollback_discards_only_what_its_savepoint_did(
     running: RunningService, run: Any
 ) -> None:
     kept = []
+    # Dockyard does not see the errors of an application's own engine.
+    rollbacks = ROLLBACKS if run is in_own_session else [*ROLLBACKS, after_a_failed_release_in_sql]
 
     async def work(rolled_back: Savepoint, tx: Transaction) -> None:
         names = [f"{rolled_back.__name__}-{number}" for number in range(3)]
         kept.extend(names)
 
         use_everything(tx, names[0])
+        cache = tx.cache
         async with rolled_back(tx.session):
+            cache.clear()
             use_everything(tx, "discarded")
             tx.cancel_timer(remind, names[0])
         async with tx.session.begin_nested():
@@ -181,9 +194,9 @@ async def test_a_rollback_discards_only_what_its_savepoint_did(
         assert "discarded" not in tx.cache
         assert tx.cache.keys() >= set(names)
 
-    outcomes = await together(*(run(partial(work, rolled_back)) for rolled_back in ROLLBACKS))
+    outcomes = await together(*(run(partial(work, rolled_back)) for rolled_back in rollbacks))
 
-    assert outcomes == [None] * len(ROLLBACKS)
+    assert outcomes == [None] * len(rollbacks)
     (effects,) = await running.rows(EFFECTS)
     assert [sorted(names) for names in (*effects, committed)] == [sorted(kept)] * 5
 

@@ -30,16 +30,37 @@ MUTANTS = (
     Mutant(
         "a response starts inside a transaction",
         "libs/dockyard/http/app.py",
-        "forbid_early_responses(app)",
+        "forbid_early_responses(self)",
         "pass",
         (f"{RESPONSES}::test_a_dependency_that_would_commit_after_the_response_is_refused",),
     ),
     Mutant(
         "a response of an application with an embedded service starts inside a transaction",
         "libs/dockyard/service/embedding.py",
-        "forbid_early_responses(mounted)",
+        "forbid_early_responses(app)",
         "pass",
         (f"{RESPONSES}::test_an_application_with_an_embedded_service_has_the_same_rule",),
+    ),
+    Mutant(
+        "a response starts inside a transaction that an ended task has opened",
+        "libs/dockyard/http/early_responses.py",
+        "guard.forbid(attempt, remedy)",
+        "pass",
+        (f"{RESPONSES}::test_a_dependency_that_would_commit_after_the_response_is_refused",),
+    ),
+    Mutant(
+        "a response of a mount behind middleware starts inside a transaction",
+        "libs/dockyard/http/early_responses.py",
+        "mounted = mounted.app",
+        "mounted = None",
+        (f"{RESPONSES}::test_a_dependency_that_would_commit_after_the_response_is_refused",),
+    ),
+    Mutant(
+        "a savepoint whose RELEASE has failed keeps its buffered writes",
+        "libs/dockyard/db/connection.py",
+        "self.undo_log.after_failed_statement()",
+        "pass",
+        (DISCARDS,),
     ),
     Mutant(
         "a session for queries can write in SQL",
@@ -100,8 +121,8 @@ MUTANTS = (
     Mutant(
         "a handler that has waited for all of its timeout is blamed",
         "libs/dockyard/handlers/watchdog.py",
-        "limit.is_due_to_locks or ",
-        "",
+        ", timer.is_cut_short)",
+        ")",
         (f"{LOCK_WAIT}[reaches twice its timeout]",),
     ),
     Mutant(

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 import pytest
 
 from dockyard.handlers.handler_timer import HandlerTimer
+from dockyard.request.time_limits import TimeLimit
 from tests.support.virtual_time import run_in_virtual_time
 
 TIMEOUT_SECONDS = 4.0
@@ -16,11 +17,13 @@ async def time_out(blocked_at: Sequence[float]) -> tuple[float, bool]:
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[HandlerTimer] = loop.create_future()
 
-    timer = HandlerTimer(TIMEOUT_SECONDS, ended.set_result)
+    limit = TimeLimit.after(TIMEOUT_SECONDS, TIMEOUT_SECONDS)
+    timer = HandlerTimer(limit, ended.set_result)
     for seconds in blocked_at:
         loop.call_at(seconds, timer.note_lock_wait)
 
     await ended
+    assert limit.ends_at == pytest.approx(loop.time())
     return loop.time(), timer.is_cut_short
 
 
