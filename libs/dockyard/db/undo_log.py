@@ -60,6 +60,7 @@ class UndoLog:
     def after_transaction_create(self, _session: Session, transaction: SessionTransaction) -> None:
         """Handle the session's event of this name, which may begin a savepoint."""
         if transaction.nested:
+            self._before_release = None
             self._begin(transaction)
 
     def after_commit(self, session: Session) -> None:

@@ -79,7 +79,7 @@ class Run:
 
     @property
     def committed_amount(self) -> int:
-        """What the total must have gained from this run."""
+        """The amount that this run must have added to the total."""
         return 0 if self.error else self.attempts[-1].added
 
     @property
