@@ -209,7 +209,7 @@ class System:
       peer also permits this service to send it commands, which the peer refuses otherwise.
     - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
     - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`. A topic or a
-      choreography may name these services too.
+      choreography cannot name them: exchange events with them through Kafka or webhooks.
     - `package`: The module that declares the service, such as `app.sagas`, or a package that
       declares it in `main.py`. Defaults to the service's name.
     - `embedded`: `true` if the service runs inside an application that you start yourself, on the port `port`.

@@ -74,6 +74,56 @@ def test_a_package_without_a_service_is_a_usage_error(tmp_path: Path) -> None:
     assert "empty.main must assign" in json.loads(result.stderr)["error"]["detail"]
 
 
+TRIPS_MAIN = """
+from dataclasses import dataclass
+from dockyard import Action, Service, Topic
+from dockyard.choreography import Choreography
+
+@dataclass
+class Trip:
+    trip_id: str
+
+service = Service("trips")
+"""
+
+
+@pytest.mark.parametrize(
+    ("declaration", "roles"),
+    [
+        (
+            'service.publishes(Topic("booking", events=[Trip], publishers=["trips", "cars"], subscribers=[]))',
+            "publisher",
+        ),
+        (
+            'service.publishes(Topic("booking", events=[Trip], publishers=["trips"], subscribers=["cars"]))',
+            "subscriber",
+        ),
+        (
+            'service.track(Choreography("booking", starter="trips", steps=[Action("cars", "car", request=Trip)]))',
+            "publisher and subscriber",
+        ),
+    ],
+    ids=["publisher", "subscriber", "choreography"],
+)
+def test_a_topic_with_an_external_peer_is_a_usage_error(
+    tmp_path: Path, declaration: str, roles: str
+) -> None:
+    peers = 'external_peers = {cars = "https://cars.example"}'
+    (tmp_path / "dockyard.toml").write_text(f"[services.trips]\n{peers}")
+    (tmp_path / "trips.py").write_text(TRIPS_MAIN + declaration)
+
+    result = run_asyncapi(tmp_path)
+
+    assert (result.returncode, result.stdout) == (2, "")
+    detail = json.loads(result.stderr)["error"]["detail"]
+    assert detail.startswith(f"topic booking: its {roles} cars is not a service of this system")
+    assert "`KafkaBridge`" in detail and "webhooks" in detail
+
+
+def test_the_document_says_that_its_channels_are_private() -> None:
+    assert "private to the services of this system" in DOCUMENT["info"]["description"]
+
+
 @pytest.mark.parametrize("event", EVENTS, ids=lambda event: type(event).__name__)
 def test_an_event_matches_its_schema_unless_a_field_has_another_type(event: object) -> None:
     assert is_valid(event)

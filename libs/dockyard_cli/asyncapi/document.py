@@ -17,6 +17,7 @@ from dockyard.messaging.redis_streams import STREAM_PREFIX
 from dockyard.messaging.topics import PARTITIONS
 from dockyard_cli.asyncapi.schemas import Schema, describe_payload, to_key
 from dockyard_cli.system import System, SystemFileError
+from dockyard_cli.topic_members import describe_unknown_members
 
 ENVELOPE = {
     "specversion": "The version of CloudEvents: 1.0.",
@@ -54,13 +55,29 @@ def describe_system(system: System) -> dict[str, Any]:
     Each service is imported in a process of its own, as when it runs: two services may register the same metric.
 
     Raises:
-        SystemFileError: If a package declares no service, or two services disagree about a topic.
+        SystemFileError: If a package declares no service, two services disagree about a topic, or a topic has a
+            publisher or subscriber that is not a service of the system.
     """
     workers = min(len(system.services) or 1, os.cpu_count() or 1)
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(workers, context, max_tasks_per_child=1) as processes:
         parts = processes.map(partial(_import_and_describe, system), system.services)
-        return build_document(system.name, parts)
+        document = build_document(system.name, parts)
+
+    for topic, channel in document["channels"].items():
+        _refuse_unknown_members(system, topic, channel)
+
+    return document
+
+
+def _refuse_unknown_members(system: System, topic: str, channel: dict[str, Any]) -> None:
+    roles = {
+        "publisher": channel["parameters"]["publisher"]["enum"],
+        "subscriber": channel["x-subscribers"],
+    }
+    if unknown := next(describe_unknown_members(system, roles), None):
+        problem, remedy = unknown
+        raise SystemFileError(f"topic {topic}: {problem}; {remedy}")
 
 
 def _import_and_describe(system: System, name: str) -> ServiceEvents:
@@ -141,7 +158,9 @@ def build_document(name: str, parts: Iterable[ServiceEvents]) -> dict[str, Any]:
             "version": "1",
             "description": (
                 "Each channel is a topic in Redis Streams, and each operation is tagged with its service. The schema "
-                "of a binary protobuf payload describes its JSON form, and gives each field's number and type."
+                "of a binary protobuf payload describes its JSON form, and gives each field's number and type.\n\n"
+                "The channels are private to the services of this system. Other programs must not write or read "
+                "their streams, and exchange events with the system through Kafka or webhooks instead."
             ),
         },
         "channels": dict(sorted(merged.channels.items())),

@@ -1,6 +1,7 @@
 """The check that each service and action that a declaration names exists in the system.
 
-A service outside the system is known by its name in `external_peers`. Its actions cannot be checked.
+A client or a saga may call a name in `external_peers`, whose actions cannot be checked. A topic or a choreography may
+name only services of the system, because its Redis streams are private.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -15,6 +16,7 @@ from dockyard.saga.declaration.definition import EXTERNAL, LOCAL, WAIT
 from dockyard_cli.check.compatibility import CheckFinding
 from dockyard_cli.check.contracts import SystemContracts
 from dockyard_cli.system import System
+from dockyard_cli.topic_members import describe_unknown_members
 
 
 class ChoreographyMembers(msgspec.Struct, frozen=True):
@@ -63,8 +65,6 @@ def find_broken_references(
         yield from _check_clients(system, name, service_references)
         yield from _check_sagas(system, name, contracts)
 
-    external = {peer for service in system.services.values() for peer in service.external_peers}
-    known = {*system.services, *external}
     choreographies = {
         name: item
         for service in references.values()
@@ -74,14 +74,14 @@ def find_broken_references(
     for name, topic in contracts.topics.items():
         if name not in choreographies:  # A choreography's topic has its name and its members.
             roles = {"publisher": topic.publishers, "subscriber": topic.subscribers}
-            yield from _check_members(f"topic {name}", roles, known)
+            yield from _check_members(system, f"topic {name}", roles)
 
     for name, members in choreographies.items():
         roles = {
             "starter": (members.starter,),
             "participant": tuple(participant for participant, _ in members.steps),
         }
-        yield from _check_members(f"choreography {name}", roles, known)
+        yield from _check_members(system, f"choreography {name}", roles)
         yield from _check_choreography_steps(name, members, contracts, references)
 
 
@@ -126,18 +126,11 @@ def _check_sagas(system: System, name: str, contracts: SystemContracts) -> Itera
 
 
 def _check_members(
-    subject: str, roles: Mapping[str, Collection[str]], known: set[str]
+    system: System, subject: str, roles: Mapping[str, Collection[str]]
 ) -> Iterator[CheckFinding]:
     """Yield one finding for each unknown service. `roles` has the names of the services in each role."""
-    members = {name for names in roles.values() for name in names}
-    for name in sorted(members - known):
-        own_roles = " and ".join(role for role, names in roles.items() if name in names)
-        yield CheckFinding(
-            subject,
-            f"its {own_roles} {name} is not a service of this system",
-            f"correct the name, or remove {name} and whatever waits for its events. If {name} runs outside this system,"
-            " add it to the `external_peers` of one of the other services in dockyard.toml",
-        )
+    for problem, remedy in describe_unknown_members(system, roles):
+        yield CheckFinding(subject, problem, remedy)
 
 
 def _check_choreography_steps(

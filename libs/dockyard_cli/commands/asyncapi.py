@@ -18,6 +18,8 @@ def asyncapi(as_json: JsonOption = False) -> None:
 
     The document has the schema of each event, and the services that publish and consume it. It is generated from the
     services' code, so no platform needs to be running. The output is indented JSON, or one line with `--json`.
+
+    The topics are private to the system. The command fails if one names a service that is not in dockyard.toml.
     """
     document = describe_system(System.find())
     print_line(json.dumps(document, indent=None if as_json else 2))

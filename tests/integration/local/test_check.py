@@ -147,7 +147,10 @@ async def room(tx, request): ...
 
 
 def test_a_name_that_refers_to_no_service_or_action_is_reported(main: Path, tmp_path: Path) -> None:
-    peers = 'peers = ["hotels"]\nexternal_peers = {mail = "https://mail.example"}'
+    external = ", ".join(
+        f'{name} = "https://{name}.example"' for name in ("mail", "cars", "consulate")
+    )
+    peers = f'peers = ["hotels"]\nexternal_peers = {{{external}}}'
     (tmp_path / "dockyard.toml").write_text(f"[services.trips]\n{peers}\n[services.hotels]")
     (tmp_path / "contracts.py").write_text(SHARED_CONTRACTS)
     (tmp_path / "hotels.py").write_text(HOTELS_MAIN)
@@ -162,11 +165,25 @@ def test_a_name_that_refers_to_no_service_or_action_is_reported(main: Path, tmp_
         "trips: HTTP client: it calls hotels, which is not one of the HTTP peers of trips",
         f"trips: saga forget v1: it calls the action {ERASE_ACTION_NAME}, which hotels does not implement",
         "topic trips: its publisher and subscriber cart is not a service of this system",
+        "topic trips: its subscriber mail is not a service of this system",
         "choreography booking: its participant cars is not a service of this system",
         "choreography booking: hotels has not joined it, so the step room never runs",
         "choreography booking: it calls the action seat, which hotels does not implement",
         "choreography visas: its starter consulate is not a service of this system",
     ]
+
+
+def test_an_external_peer_cannot_publish_to_a_topic(main: Path, tmp_path: Path) -> None:
+    peers = 'external_peers = {flights = "https://flights.example"}'
+    (tmp_path / "dockyard.toml").write_text(f"[services.trips]\n{peers}")
+    edit(main, 'publishers=["trips"]', 'publishers=["trips", "flights"]')
+
+    code, output = check(tmp_path, "--accept", "--no-database", "--json")
+
+    assert code == 1
+    (finding,) = json.loads(output)["declarations"]
+    assert finding["message"] == "its publisher flights is not a service of this system"
+    assert "`KafkaBridge`" in finding["remedy"] and "webhooks" in finding["remedy"]
 
 
 @pytest.mark.sweep
