@@ -48,12 +48,14 @@ class NullInbox(Inbox):
     async def has_offsets(self, expected: Mapping[str, int]) -> bool:
         return True
 
-    async def advance(self, offsets: Mapping[str, int], expected: Mapping[str, int]) -> bool:
+    async def advance(
+        self, offsets: Mapping[str, int], expected: Mapping[str, int], *, runs_handler: bool = False
+    ) -> bool:
         stored = await self._select_offsets(list(offsets))
         later = {
             stream: offsets[stream] for stream, number in stored.items() if number < offsets[stream]
         }
-        await super().advance(later, stored)
+        await super().advance(later, stored, runs_handler=runs_handler)
         return True
 
 

@@ -122,7 +122,7 @@ mail = Service("mail")
 
 @mail.subscribe(READERS, NewsletterRequested)
 async def add_recipient(tx: Transaction, event: NewsletterRequested) -> None:
-    if event.email is not None:  # None if the message was a dead letter during an erasure.
+    if event.email is not None:  # None if an erasure ran while the event was queued.
         await tx.session.execute(
             recipients.insert().values(reader_id=event.reader_id, email=event.email)
         )

@@ -182,7 +182,7 @@ SLOW_STAGES = (
     ),
     Stage(
         "histories",
-        "Plain handlers in generated sagas, under random faults: six histories of five minutes",
+        "Plain handlers in generated sagas, under random faults: six histories of five minutes, and one with releases",
         f"DOCKYARD_HISTORY_SECONDS=${{DOCKYARD_HISTORY_SECONDS:-1800}} {PYTEST}"
         " --numprocesses 3 -rA tests/once_only/test_histories.py",
         timeout_minutes=60,

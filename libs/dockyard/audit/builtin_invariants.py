@@ -239,7 +239,7 @@ async def external_calls_finish(db: Databases) -> AsyncIterator[Finding]:
 
 @invariant
 async def messages_are_consumed(db: Databases) -> AsyncIterator[Finding]:
-    """Wait until every message is published, and read by each subscriber that has ever run."""
+    """Wait until every message is published, and handled by each subscriber that has ever run."""
     published = {
         row.stream: row
         for session in db.values()

@@ -1,6 +1,6 @@
 """Storage for the events that triggered an external action whose outcome is not yet known.
 
-The consumer's transaction stores the event. The transaction that records the outside system's response removes it and
+The step's transaction stores the event. The transaction that records the outside system's response removes it and
 publishes the step's event, so a crash in between loses nothing.
 """
 

@@ -104,7 +104,7 @@ class Reaction:
 
     @property
     def replaces(self) -> Mapping[type, Sequence[type]]:
-        """The events that replace the step's forward trigger in the retry queue: any failure event of its flow.
+        """The events that replace the step's forward trigger in the event queue: any failure event of its flow.
 
         The step's own compensation triggers are not enough. If this service also has a later step, they arrive only
         after that step's compensation, which waits in the same queue.

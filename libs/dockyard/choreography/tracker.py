@@ -448,7 +448,7 @@ class ChoreographyTracker:
 
 
 def list_hook_replacements(choreography: Choreography) -> Mapping[type, Sequence[type]]:
-    """Map each failure event to the events that it replaces in the starter's retry queue.
+    """Map each failure event to the events that it replaces in the starter's event queue, if they have failed.
 
     These trigger `on_success` and `on_pending`, which a failed flow no longer needs. If such a hook has a bug, its dead
     letter must not block the starter's own compensation or `on_failure`.

@@ -8,9 +8,9 @@ from sqlalchemy import text
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import UnavailableError
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.event_queue import KIND_PREFIX
 from dockyard.messaging.inbox import Inbox
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.retry_queue import KIND_PREFIX
 from dockyard.messaging.topics import Topic, subscribed_streams
 
 # For how long one obstacle postpones deadlines: an outage of the broker, or an event that stays unread or fails.
@@ -44,7 +44,7 @@ class UnreadAnswers:
         self._seen: dict[str, tuple[float, float]] = {}
 
     async def may_include(self, flow_id: str) -> bool:
-        """Return whether an event from before a flow's deadline may be at the broker, or is in the retry queue."""
+        """Return whether an event from before a flow's deadline may be at the broker, or is in the event queue."""
         async with self._database.read() as connection:
             # An event moves from the broker to the queue, so in this order it cannot be missed.
             offsets = await Inbox(connection, self._group).load_offsets(self._streams)

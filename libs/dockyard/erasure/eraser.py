@@ -206,6 +206,7 @@ class Eraser:
             (work_tables.EXTERNAL_CALLS, self._types.actions),
             (work_tables.DEFERRED_EVENTS, self._types.messages),
             (work_tables.OUTBOX, self._types.messages),
+            (work_tables.JOBS, self._types.messages),  # A service may subscribe to its own events.
         ):
             marked = {name: cls for name, cls in types.items() if marked_fields(cls)}
             unfinished = await work_tables.erase_or_find(self._database, table, marked, subject)

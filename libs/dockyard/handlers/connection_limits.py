@@ -26,15 +26,38 @@ The numbers are for one replica with the default `database_pool_size`. Each limi
 in the order of their arrival. A group (`group_commit=True`) is not counted: a handler runs one
 group at a time, in the short-lock pool.
 
+The jobs of one kind have only a few slots, which the waiters for one row could fill. So once a job
+has reached the lock timeout, its kind *avoids locks* for a minute. Its first attempts then wait only
+0.1 s, in either pool. One job at a time waits for its row, and the others are retried later.
+
 `dockyard.db.database` has one more limit: all background transactions together, such as those of
 jobs, subscribers and projections, get at most three quarters of each pool.
 """
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from dataclasses import dataclass
 
+from dockyard.batching.batcher import MONOTONIC
 from dockyard.context.framework_context import SHORT_LOCK_POOL_SIZE, FrameworkContext
+
+# Longer than the delay between two attempts of a job, so that a row which is still locked is found in time.
+LOCK_AVOIDANCE_SECONDS = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Admission:
+    """The pool that an attempt uses, and whether the attempt may wait for a lock for more than 0.1 s."""
+
+    in_main_pool: bool
+    may_wait: bool
+
+
+WAITING = Admission(in_main_pool=True, may_wait=True)
+NOT_WAITING = Admission(in_main_pool=True, may_wait=False)
+SHORT_LOCK_POOL = Admission(in_main_pool=False, may_wait=False)
 
 
 class ConnectionLimits:
@@ -45,7 +68,10 @@ class ConnectionLimits:
 
     Args:
         context: The running service.
-        is_job: True for the handler of a timer, a schedule or a retried event.
+        is_job: True for the handler of a timer, a schedule or a queued event.
+
+    Attributes:
+        max_first_attempts: How many first attempts of this handler can run at once.
     """
 
     def __init__(self, context: FrameworkContext, *, is_job: bool) -> None:
@@ -53,28 +79,42 @@ class ConnectionLimits:
         self._shared = shared
         self._is_job = is_job
         self._row_waiter_count = 0
+        self._avoid_locks_until = -math.inf
 
         if is_job:
-            max_first_attempts = _all_but_one(shared.max_main_pool_attempts)
+            self.max_first_attempts = _all_but_one(shared.max_main_pool_attempts)
             self._row_waiters = shared.job_row_waiters
         else:
-            max_first_attempts = shared.max_main_pool_attempts + SHORT_LOCK_POOL_SIZE // 2
+            self.max_first_attempts = shared.max_main_pool_attempts + SHORT_LOCK_POOL_SIZE // 2
             self._row_waiters = asyncio.Semaphore(_all_but_one(shared.max_row_waiters))
-        self._first_attempts = asyncio.Semaphore(max_first_attempts)
+        self._first_attempts = asyncio.Semaphore(self.max_first_attempts)
+
+    @property
+    def avoids_locks(self) -> bool:
+        """Whether this is a kind of job that has recently found a row that stays locked."""
+        return MONOTONIC() < self._avoid_locks_until
+
+    def note_lock_timeout(self) -> None:
+        """Record that an attempt has waited for a lock for as long as it may."""
+        if self._is_job:
+            self._avoid_locks_until = MONOTONIC() + LOCK_AVOIDANCE_SECONDS
 
     @asynccontextmanager
-    async def first_attempt(self) -> AsyncIterator[bool]:
-        """Admit a first attempt. Yield True for the main pool, or False for the short-lock pool."""
+    async def first_attempt(self) -> AsyncIterator[Admission]:
+        """Admit a first attempt to the main pool or to the short-lock pool."""
         job_limit = self._shared.job_first_attempts if self._is_job else nullcontext()
 
         async with self._first_attempts, job_limit:
             is_main_pool_full = self._shared.main_pool_attempts.locked()
             # If the handler already waits for a row, this invocation may well need the same row.
-            if is_main_pool_full or self._row_waiter_count:
-                yield False
+            expects_lock = self._row_waiter_count > 0 or self.avoids_locks
+
+            # Jobs stay in the main pool if they can, because only that pool grows with the settings.
+            if is_main_pool_full or (expects_lock and not self._is_job):
+                yield SHORT_LOCK_POOL
             else:
                 async with self._shared.main_pool_attempts:
-                    yield True
+                    yield NOT_WAITING if expects_lock else WAITING
 
     @asynccontextmanager
     async def row_waiter(self) -> AsyncIterator[None]:

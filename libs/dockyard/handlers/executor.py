@@ -36,18 +36,20 @@ from dockyard.batching.batcher import (
     queue_full_error,
 )
 from dockyard.clock import fail_on_stray_cancellation
-from dockyard.context.framework_context import FrameworkContext
+from dockyard.context.framework_context import SHORT_LOCK_TIMEOUT_SECONDS, FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
 from dockyard.db.errors import DEADLOCK, sqlstate
 from dockyard.errors import (
+    MAX_TIMEOUT_SECONDS,
     DockyardError,
     HandlerTimeoutError,
     LockTimeoutError,
     UnavailableError,
     VersionConflictError,
+    ceil_ms,
     check_timeout,
 )
-from dockyard.handlers.connection_limits import ConnectionLimits
+from dockyard.handlers.connection_limits import WAITING, Admission, ConnectionLimits
 from dockyard.handlers.group_commit import GroupCommit
 from dockyard.handlers.invocations import InvocationRefusedError
 from dockyard.handlers.keyed_locks import KeyedLocks
@@ -74,6 +76,7 @@ MAX_CONFLICT_REPEATS = 20
 CONFLICT_BACKOFF = tenacity.wait_random_exponential(multiplier=0.005, max=0.25)
 # For how many failed invocations a handler keeps the setbacks until their callers retry them.
 MAX_KEPT_SETBACKS = 1024
+SHORTEN_LOCK_TIMEOUT = f"SET LOCAL lock_timeout = {ceil_ms(SHORT_LOCK_TIMEOUT_SECONDS)}"
 
 
 class Executor(Generic[ItemT, OutcomeT]):
@@ -87,7 +90,10 @@ class Executor(Generic[ItemT, OutcomeT]):
             in a group, it is rolled back, and each of its invocations gets its own transaction.
         linger: Delays a group to collect more invocations.
         rank: Returns an invocation's sort key; the lowest gets a locked row first.
-        is_job: True for timers, schedules and retried events, which together get half of the handlers' connections.
+        is_job: True for timers, schedules and queued events, which together get half of the handlers' connections.
+
+    Attributes:
+        max_concurrency: How many first attempts can run at once. It follows the size of the pool.
     """
 
     def __init__(
@@ -108,6 +114,7 @@ class Executor(Generic[ItemT, OutcomeT]):
         self._is_job = is_job
 
         self._limits = ConnectionLimits(context, is_job=is_job)
+        self.max_concurrency = self._limits.max_first_attempts
         self._key_locks = KeyedLocks()
         self._row_queues = KeyedLocks()
         self._groups = GroupCommit(context, name, body, linger) if group_commit else None
@@ -182,7 +189,12 @@ class Executor(Generic[ItemT, OutcomeT]):
         try:
             with use_context(trace):
                 async with ticket.timeout:
-                    self._start_waiting(ticket)
+                    if self._is_job:
+                        # No client waits for a job, and the job queue limits how many are claimed.
+                        ticket.start_waiting(MAX_TIMEOUT_SECONDS)
+                    else:
+                        self._start_waiting(ticket)
+
                     async with self._key_locks.hold(key):
                         return await self._run_with_setbacks(ticket, key)
         except TimeoutError:
@@ -222,23 +234,29 @@ class Executor(Generic[ItemT, OutcomeT]):
             if committed:
                 return committed[0]
 
-        in_main_pool = False
+        admission = WAITING
         try:
-            async with self._limits.first_attempt() as in_main_pool:
-                return await self._attempt(ticket, in_main_pool=in_main_pool)
+            async with self._limits.first_attempt() as admission:
+                return await self._attempt(ticket, admission)
         except LockTimeoutError as error:
-            if in_main_pool:  # It has already waited for as long as a repeat could.
+            if admission.may_wait:  # It has already waited for as long as a repeat could.
                 raise
+            if self._limits.avoids_locks and self._row_queues.is_in_use:
+                raise  # One job waits already, so this job gives its slot back.
+
             row = _name_locked_row(error)
             ticket.has_met_lock = True
-            ticket.resume_waiting()
+            if self._is_job:
+                self._start_waiting(ticket)
+            else:
+                ticket.resume_waiting()
         except VersionConflictError as error:
             row = error.row
             self._note_conflict(ticket, error)
 
         return await self._repeat(ticket, row)
 
-    async def _attempt(self, ticket: Ticket[ItemT], *, in_main_pool: bool) -> OutcomeT:
+    async def _attempt(self, ticket: Ticket[ItemT], admission: Admission) -> OutcomeT:
         """Run one transaction, or two if the handler refuses the request.
 
         A refusal rolls back the handler's writes, and the claim with them. The second transaction
@@ -247,18 +265,22 @@ class Executor(Generic[ItemT, OutcomeT]):
         """
         with progress.expect(f"handler {self._name}"), fail_on_stray_cancellation():
             try:
-                return await self._claim_run_store(ticket, {}, in_main_pool=in_main_pool)
+                return await self._claim_run_store(ticket, {}, admission)
             except InvocationRefusedError as refused:
                 refusals = {refused.name: refused.error}
+            except LockTimeoutError:
+                if admission.may_wait:
+                    self._limits.note_lock_timeout()
+                raise
 
-            return await self._claim_run_store(ticket, refusals, in_main_pool=in_main_pool)
+            return await self._claim_run_store(ticket, refusals, admission)
 
     async def _claim_run_store(
-        self, ticket: Ticket[ItemT], refusals: Mapping[str, DockyardError], *, in_main_pool: bool
+        self, ticket: Ticket[ItemT], refusals: Mapping[str, DockyardError], admission: Admission
     ) -> OutcomeT:
         """Take a connection, let the body claim, run and store, and commit."""
         async with open_unit(
-            self._context, in_main_pool=in_main_pool, is_background=self._is_job
+            self._context, in_main_pool=admission.in_main_pool, is_background=self._is_job
         ) as unit:
             if not ticket.begin():
                 # The pool may ignore a cancellation that arrives together with a connection.
@@ -266,6 +288,8 @@ class Executor(Generic[ItemT, OutcomeT]):
                     raise asyncio.CancelledError
                 raise expired_in_queue_error()
 
+            if admission.in_main_pool and not admission.may_wait:
+                await unit.connection.run(SHORTEN_LOCK_TIMEOUT)
             if ticket.setbacks.losses and not refusals:
                 await ticket.setbacks.prepare_repeat(unit.connection, ticket.expires_at)
 
@@ -302,7 +326,7 @@ class Executor(Generic[ItemT, OutcomeT]):
     async def _repeat_once(self, ticket: Ticket[ItemT]) -> OutcomeT:
         try:
             async with self._limits.row_waiter():
-                return await self._attempt(ticket, in_main_pool=True)
+                return await self._attempt(ticket, WAITING)
         except VersionConflictError as error:
             self._note_conflict(ticket, error)
             raise

@@ -14,6 +14,11 @@ class KeyedLocks:
         # The first entry of a key has its lock.
         self._turns: dict[Hashable, list[_Turn]] = {}
 
+    @property
+    def is_in_use(self) -> bool:
+        """Whether the lock of any key is held."""
+        return bool(self._turns)
+
     @asynccontextmanager
     async def hold(self, key: Hashable, rank: str = "") -> AsyncIterator[None]:
         """Hold the lock of a key. Waiters get it in the order of their rank, then of arrival."""

@@ -3,10 +3,14 @@
 A claim moves a job's due time to the end of a lease, and counts the attempt as open. So a crash needs no clean-up, and
 is not forgotten: a job with two interrupted attempts is a suspect (see `dockyard.jobs.suspects`).
 Later claims renew the leases of the jobs that are still running.
+
+While both are due, first attempts and retries share a kind's slots equally. So any number of failing jobs cannot delay
+the healthy ones for long, and a backlog of healthy jobs cannot starve the retries.
 """
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -76,6 +80,8 @@ UPKEEP_INTERVAL_SECONDS = 60.0
 MIN_LEASE_SECONDS = 3.0
 # A running job's lease is renewed when it ends within this time.
 RENEWAL_SECONDS = 2.0
+# How long a shutdown waits for a claim that has been sent.
+LAST_CLAIM_TIMEOUT_SECONDS = 1.0
 # During an outage, a failed call keeps its slot for this long, which limits the rate of attempts.
 OUTAGE_PAUSE_SECONDS = 1.0
 # An outage is partial if a job of the same kind has succeeded within `RECENT_SUCCESS_SECONDS`, and the kind has worked
@@ -85,7 +91,8 @@ RECOVERY_SECONDS = 3600.0
 
 _IS_SUSPECT = f"open_attempts >= {SUSPECT_INTERRUPTIONS}"
 _IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
-# Suspects take their kind's slots first, while their shares fit in `room`.
+# Suspects take their kind's slots first, while their shares fit in `room`. Each other slot goes to the lane, of first
+# attempts or of retries, that then has fewer jobs running.
 # If a job's transaction has outlasted its lease and still runs, this only renews the lease.
 #
 # The plan is cached, perhaps while the table is empty and all indexes cost the same. So each read must suit only one
@@ -93,7 +100,8 @@ _IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
 CLAIM = text(
     f"""
     WITH wanted AS (
-        SELECT * FROM unnest(:kinds, :slots, :leases) AS wanted (kind, slots, lease_seconds)
+        SELECT * FROM unnest(:kinds, :slots, :leases, :first_attempts, :retries)
+                      AS wanted (kind, slots, lease_seconds, first_attempts, retries)
     ), first_level AS (
         SELECT {FIRST_LEVEL_SQL} FROM dockyard.jobs WHERE {_IS_SUSPECT}
     ), due_suspect AS MATERIALIZED (
@@ -107,9 +115,14 @@ CLAIM = text(
          WHERE shares <= :room
     ), ordinary AS MATERIALIZED (
         SELECT id, open_attempts AS level FROM wanted, LATERAL (
-            SELECT id, open_attempts FROM dockyard.jobs WHERE kind = wanted.kind AND {_IS_DUE} AND NOT {_IS_SUSPECT}
-             ORDER BY due_at, id LIMIT slots - (SELECT count(*) FROM suspect WHERE kind = wanted.kind)
-               FOR UPDATE SKIP LOCKED) AS due
+            SELECT id, open_attempts
+              FROM (VALUES (false, first_attempts), (true, retries)) AS lane (is_retry, running), LATERAL (
+                   SELECT id, open_attempts, due_at FROM dockyard.jobs
+                    WHERE kind = wanted.kind AND (failing_since IS NOT NULL) = is_retry
+                      AND {_IS_DUE} AND NOT {_IS_SUSPECT}
+                    ORDER BY due_at, id LIMIT slots FOR UPDATE SKIP LOCKED) AS oldest
+             ORDER BY running + row_number() OVER (PARTITION BY is_retry ORDER BY due_at, id), due_at, id
+             LIMIT slots - (SELECT count(*) FROM suspect WHERE kind = wanted.kind)) AS due
     ), running AS MATERIALIZED (
         SELECT id FROM dockyard.jobs
          WHERE {IS_CURRENT_SQL} AND coalesce(due_at < now() + interval '{RENEWAL_SECONDS} s', false)
@@ -131,7 +144,7 @@ CLAIM = text(
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("kinds"),
-    *integer_arrays("slots"),
+    *integer_arrays("slots", "first_attempts", "retries"),
     *double_arrays("leases"),
     *bigint_arrays("excluded"),
     *IDENTITY_PARAMETERS,
@@ -157,9 +170,14 @@ RECORD_FAILURES = text(
     *boolean_arrays("counts", "parks"),
     *double_arrays("delays"),
 )
-FORGIVE = text(
-    f"UPDATE dockyard.jobs SET open_attempts = open_attempts - 1 WHERE {IS_CURRENT_SQL} AND open_attempts > 0"  # noqa: S608
-).bindparams(*IDENTITY_PARAMETERS)
+# Ends attempts without counting them. A job of one of the given kinds also gets its place in the queue back.
+RELEASE = text(
+    f"""
+    UPDATE dockyard.jobs
+       SET open_attempts = open_attempts - 1, due_at = CASE WHEN kind = ANY(:kinds) THEN scheduled_at ELSE due_at END
+     WHERE {IS_CURRENT_SQL} AND open_attempts > 0
+    """  # noqa: S608  # Only constants are interpolated.
+).bindparams(*IDENTITY_PARAMETERS, *text_arrays("kinds"))
 # Parks the overdue jobs of unknown kinds, unless a recent claim shows that another release runs that kind.
 PARK_UNDECLARED = text(
     f"""
@@ -208,8 +226,9 @@ class JobKind:
         retry: The limits of the attempts and the delays.
         is_transactional: True if `run` begins and finishes the job in a transaction, with its effect. Otherwise the job
             is finished after `run` has returned.
-        lease_seconds: For how long other replicas leave a claimed job alone, also after a crash. The default exceeds
-            the time for which a handler may wait for its turn, so that such a wait does not look like a crash.
+        lease_seconds: For how long other replicas leave a claimed job alone, also after a crash.
+        is_released_at_stop: True if an orderly stop ends the leases at once. Leave it False for a kind that makes
+            calls, which may still be in flight.
         max_concurrency: How many jobs of the kind one replica claims at a time.
         park_after_seconds: A job is not parked for its failures before it has been failing this long.
         ensure_job: For a recurring kind, adds its job if that is missing. It is called at startup and every minute.
@@ -221,6 +240,7 @@ class JobKind:
     retry: RetryPolicy = DEFAULT_RETRY
     is_transactional: bool = True
     lease_seconds: float = 8.0
+    is_released_at_stop: bool = False
     max_concurrency: int = 6
     park_after_seconds: float = 0.0
     ensure_job: Callable[[], Awaitable[object]] | None = None
@@ -316,11 +336,21 @@ class JobQueue:
                         await state.kind.ensure_job()
             self._upkeep_at = self._clock.monotonic() + UPKEEP_INTERVAL_SECONDS
 
-        for job in await self._claim(self._kinds):
+        for job in await self._claim_despite_cancellation():
             self._kinds[job.kind].busy_slots += 1
             tasks.create_task(self._attempt_in_slot(job))
 
         await wait_for_event(self._wakeup, POLL_INTERVAL_SECONDS)
+
+    async def _claim_despite_cancellation(self) -> list[Job]:
+        """Claim jobs of all kinds. If the task is cancelled, still learn which, so that `_drain` can release them."""
+        claim = asyncio.get_running_loop().create_task(self._claim(self._kinds))
+        try:
+            return await asyncio.shield(claim)
+        except asyncio.CancelledError:
+            with suppress(TimeoutError, UnavailableError):
+                await asyncio.wait_for(claim, LAST_CLAIM_TIMEOUT_SECONDS)
+            raise
 
     async def _claim(self, names: Collection[str], excluded: Sequence[int] = ()) -> list[Job]:
         states = [self._kinds[name] for name in names]
@@ -334,9 +364,15 @@ class JobQueue:
         claimed_shares = sum(share_of(job.level) for job in self._running.values())
         room = min(self._suspects.room, 1.0 - claimed_shares)
 
+        running = list(self._running.values())
+        first_attempts = Counter(job.kind for job in running if not job.failing_seconds)
+        retries = Counter(job.kind for job in running if job.failing_seconds)
+
         values = {
-            **table.identify(list(self._running.values())),
+            **table.identify(running),
             "kinds": list(names),
+            "first_attempts": [first_attempts[name] for name in names],
+            "retries": [retries[name] for name in names],
             "slots": [max(state.kind.max_concurrency - state.busy_slots, 0) for state in states],
             "leases": [
                 state.kind.lease_seconds + self._context.settings.breakpoint_seconds
@@ -449,12 +485,15 @@ class JobQueue:
                 asyncio.get_running_loop().call_later(item.decision.delay_seconds, self.wake)
 
     async def _drain(self) -> None:
-        """Store the last results. The attempts that the shutdown has interrupted do not count."""
+        """Store the last results, and release the jobs that the shutdown has interrupted to the other replicas."""
         with suppress(UnavailableError, InDoubtError):
             await self._store_results()
             if self._running:
                 interrupted = table.identify(list(self._running.values()))
-                await self._context.database.execute_write(FORGIVE, interrupted)
+                kinds = [
+                    name for name, state in self._kinds.items() if state.kind.is_released_at_stop
+                ]
+                await self._context.database.execute_write(RELEASE, {**interrupted, "kinds": kinds})
 
     async def _watch_undeclared(self) -> None:
         """Warn about the jobs of kinds that this release lacks, and park those that no other release runs."""

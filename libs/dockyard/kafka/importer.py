@@ -36,8 +36,8 @@ from dockyard.kafka.records import (
     to_message,
 )
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.event_queue import EventQueue
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
-from dockyard.messaging.retry_queue import RetryQueue
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import Codec, describe_exception
 from dockyard.telemetry import metrics, names
@@ -85,7 +85,7 @@ class Importer:
         self._offsets: dict[str, int] = {}
         self._begun: set[str] = set()
         self._suspects = context.get(Suspects)
-        self._retry_queue = RetryQueue(context, self.group, self._apply, is_grouped=False)
+        self._queue = EventQueue(context, self.group, self._apply, is_grouped=False)
         context.get(start_key_purge)
 
     async def open(
@@ -126,9 +126,9 @@ class Importer:
     async def check(self) -> None:
         """Raise `UnavailableError` if the import must pause, or `AlreadyConsumedError` if its offsets have changed."""
         async with self._context.database.read() as connection:
-            failed_count = await connection.scalar(COUNT_FAILED, {"kind": self._retry_queue.kind})
+            failed_count = await connection.scalar(COUNT_FAILED, {"kind": self._queue.kind})
             is_full = failed_count >= MAX_FAILED_MESSAGES
-            if is_full or await self._retry_queue.find_blocked_subjects(connection, [RECREATED]):
+            if is_full or await self._queue.find_blocked_subjects(connection, [RECREATED]):
                 raise UnavailableError(
                     f"the import of {self.topic} is paused: retry or skip its dead letters"
                 )
@@ -156,10 +156,10 @@ class Importer:
             with process_spans(self.group, [delivery]) as (delivery,):
                 async with (
                     guard(f"record {offset} of {stream}"),
-                    self._moving(stream, delivery.number) as connection,
+                    self._moving(stream, delivery.number, runs_handler=True) as connection,
                 ):
                     subjects = [delivery.subject]
-                    if await self._retry_queue.find_blocked_subjects(connection, subjects):
+                    if await self._queue.find_blocked_subjects(connection, subjects):
                         raise UnavailableError(
                             "blocked by an earlier deferred message with the same key"
                         )
@@ -170,10 +170,10 @@ class Importer:
             # If the offset has moved or the database is unavailable, this fails too.
             async with self._moving(stream, delivery.number) as connection:
                 is_final = isinstance(error, InterruptedTooOftenError)
-                await self._retry_queue.add(
+                await self._queue.add(
                     connection, [delivery], describe_exception(error), dead_lettered=is_final
                 )
-            self._retry_queue.wake()
+            self._queue.wake()
         else:
             unit.notify_committed()
 
@@ -201,10 +201,13 @@ class Importer:
         return f"kafka/{self.topic}:{self._topic_id}:{partition}"
 
     @asynccontextmanager
-    async def _moving(self, stream: str, offset: int) -> AsyncIterator[Connection]:
+    async def _moving(
+        self, stream: str, offset: int, *, runs_handler: bool = False
+    ) -> AsyncIterator[Connection]:
         """Open a transaction that moves an offset from its expected value."""
         async with self._context.database.transaction(is_background=True) as connection:
-            if not await Inbox(connection, self.group).advance({stream: offset}, self._offsets):
+            inbox = Inbox(connection, self.group)
+            if not await inbox.advance({stream: offset}, self._offsets, runs_handler=runs_handler):
                 raise AlreadyConsumedError
             yield connection
         self._offsets[stream] = offset
@@ -225,7 +228,7 @@ class Importer:
             number=0,
         )
 
-        await self._retry_queue.add(connection, [placeholder], problem, dead_lettered=True)
+        await self._queue.add(connection, [placeholder], problem, dead_lettered=True)
         log.error(
             "import from Kafka has missed records", extra={"group": self.group, "problem": problem}
         )

@@ -85,7 +85,7 @@ def to_record(delivery: Delivery, event: Any, namespace: str) -> KafkaRecord:
 
 
 def to_delivery(record: KafkaRecord, topic: str, stream: str, offset: int) -> DeliveredEvent:
-    """Convert any record to a delivery that the retry queue can store. Its number is the next offset to read."""
+    """Convert any record to a delivery that the event queue can store. Its number is the next offset to read."""
     position = _position(stream, offset + 1)
     try:
         envelope = _unwrap(record)

@@ -15,7 +15,7 @@ async with service.transaction() as tx:
     tx.publish(TRIPS, TripConfirmed(trip_id=trip_id), key=trip_id)
 ```
 
-The subscriber's handler commits together with the record that the event was consumed:
+The subscriber stores the event in a queue in its own database. The handler's transaction deletes it from there:
 
 ```python
 @service.subscribe(TRIPS, TripConfirmed)
@@ -29,6 +29,8 @@ Guarantees:
 * A committed event takes effect once in each subscriber, despite crashes, duplicates and any number of replicas.
 * Events with the same publisher, topic and key arrive in commit order, provided that each publishing transaction
   updates or locks a row of that key. There is no order between different keys, topics or publishers.
+* The handlers of one key never overlap. Those of different keys run concurrently, on all replicas. So a handler
+  that checks and then writes needs a lock or a constraint.
 * Redis is only the transport. If it loses data, the publisher's outbox sends the events again.
 * If a handler raises, its event is retried with backoff and blocks only later events with the same key.
   `UnavailableError` and `InDoubtError` are retried without limit. After five other errors the event becomes a dead

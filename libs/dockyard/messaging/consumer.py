@@ -1,18 +1,22 @@
-"""The idempotent event consumer, which applies each event, or each batch, in one database transaction.
+"""The idempotent event consumer, which moves events from the broker into a service's database, each once.
 
-The consumer group's offsets (the inbox) are updated in the same transaction as the handler's changes. Each event
-therefore takes effect once, despite duplicate deliveries and concurrent replicas. Events are not acknowledged
-individually: offsets are committed to the broker periodically, so that old events can be purged.
-See docs/patterns/outbox.md.
+One transaction advances the consumer group's offsets (the inbox) and stores the events of a read in the `EventQueue`,
+from which all replicas apply them. So duplicate deliveries and concurrent replicas repeat nothing. While the queue is
+full the consumer pauses, and the backlog stays with the publisher. Events are not acknowledged individually: offsets
+are committed to the broker periodically, so that old events can be purged. See docs/patterns/outbox.md.
+
+If all handlers of a topic take batches, the consumer runs them in that transaction instead, which is cheaper. It then
+queues only the events of a batch that fails, and the later events of their keys.
 
 A failover or restore can make a publisher's database forget events that the broker still has. So when the consumer
 starts, or its database changes servers or loses offsets, it holds back its unread events until their publishers have
 verified them. See docs/operate/failover.md.
 
-An event that has killed the process is the first unread one of its stream when the next process starts. That event is
-therefore applied by a job, which counts interrupted attempts.
+A batch that has killed the process has the first unread events when the next process starts. Those are therefore
+applied by jobs, which count interrupted attempts.
 """
 
+import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -24,11 +28,12 @@ from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.errors import translate_errors
 from dockyard.jobs.table import append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.event_queue import EventQueue, MessageHandler, ObsoleteEvents, to_job
 from dockyard.messaging.external_subscriber import ExternalSubscriber
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
 from dockyard.messaging.queue_lag import QueueLag
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.retry_queue import MessageHandler, RetryQueue, to_job
+from dockyard.messaging.stalled_streams import StalledStreams
 from dockyard.messaging.topics import Topic, subscribed_streams, topic_of
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import describe_exception
@@ -46,8 +51,8 @@ OFFSET_COMMIT_INTERVAL_SECONDS = 0.5
 OFFSET_RESYNC_INTERVAL_SECONDS = 2.0
 # Delay after a gap in a stream is detected, which gives the relay time to republish the missing events.
 GAP_RETRY_DELAY_SECONDS = 0.2
-# How often the consumer asks whether the streams that it holds back have been verified.
-VERIFICATION_POLL_INTERVAL_SECONDS = 0.1
+# How often the consumer asks whether the streams that it holds back have been verified, or a full queue has room.
+POLL_INTERVAL_SECONDS = 0.1
 # Backoff of a replica that lost a batch to another replica of its group. Without it, every replica would read and try
 # to claim every message. If the active replica dies, another one takes over after this delay.
 CONFLICT_BACKOFF_SECONDS = 1.0
@@ -60,7 +65,7 @@ class _Batch:
     """The events of one transaction.
 
     Attributes:
-        offsets: The last number in each of their streams.
+        offsets: The last number in each of their streams. It is empty if no subscriber wants any event.
         handled: Those for the handler.
         copies: Those for the queue of each external subscriber.
     """
@@ -73,19 +78,18 @@ class _Batch:
 class Consumer:
     """One replica of a consumer group, which reads events from the broker and passes them to a handler.
 
-    A group may have any number of replicas. If the handler fails, the batch is deferred to the `RetryQueue` and
-    the group continues with the next events.
+    A group may have any number of replicas. One at a time reads, and all of them run the handler.
 
     Args:
         context: The running service, whose database holds the inbox and the handler's tables.
         broker: The broker to read from.
         topic: The topic to read.
         subscriber: The name of the consuming service, which the topic must declare.
-        apply: The handler. It runs inside the transaction that advances the offsets.
+        apply: The handler. It runs inside the transaction that consumes its events.
         clock: The clock for intervals and backoff.
         accepts: A filter. Events for which it returns False are skipped.
-        list_replaced: Returns the types of the events with the same key that an event replaces in the retry queue.
-        is_grouped: If true, the events of one read share a transaction. Otherwise each has its own.
+        list_replaced: Returns the events that an event replaces in the queue.
+        is_grouped: If true, the consumer passes the events of one read to the handler. Otherwise it queues them.
         external: The external subscribers. Their events are queued with the offsets, even if the handler fails.
     """
 
@@ -99,7 +103,7 @@ class Consumer:
         clock: Clock,
         *,
         accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
-        list_replaced: Callable[[DeliveredEvent], Sequence[str]] = lambda _: (),
+        list_replaced: Callable[[DeliveredEvent], Sequence[ObsoleteEvents]] = lambda _: (),
         is_grouped: bool = True,
         external: Sequence[ExternalSubscriber] = (),
     ) -> None:
@@ -120,7 +124,7 @@ class Consumer:
         self._list_replaced = list_replaced
         self._inbox = partial(context.safeguards.get(Inbox), group=group)
         self._external = external
-        self._retry_queue = RetryQueue(context, group, self._run_handler, is_grouped=is_grouped)
+        self._queue = EventQueue(context, group, self._run_handler, is_grouped=is_grouped)
         self._is_grouped = is_grouped
 
         # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
@@ -138,6 +142,9 @@ class Consumer:
         self._unverified: set[str] = set()
         # The streams whose next event may have been interrupted by the end of the previous process.
         self._interrupted: set[str] = set()
+        self._stalled = StalledStreams(group, clock)
+        # How many more events the queue takes, at least. It is counted again when little is left.
+        self._room = 0
 
     async def run(self) -> None:
         """Consume events from the broker, until the task is cancelled."""
@@ -145,10 +152,10 @@ class Consumer:
         await retry_forever(self._run_once, self._clock, "consuming", {"group": self._group})
 
     async def step(self, timeout_seconds: float) -> int:
-        """Read one batch of events from the broker, apply it, and return the number of events read.
+        """Read one batch of events from the broker, queue or apply it, and return the number of events read.
 
-        A batch that fails is deferred to the retry queue. Events after a gap in their stream are not applied or
-        counted, and are read again later. The offsets are committed to the broker when that is due.
+        Events after a gap in their stream are not consumed or counted, and are read again later. The offsets are
+        committed to the broker when that is due.
 
         Raises:
             UnavailableError: If the database or the broker is unavailable.
@@ -160,13 +167,15 @@ class Consumer:
         if offsets != self._broker_offsets:
             seconds_to_commit = max(0.0, self._next_commit_at - self._clock.monotonic())
             timeout_seconds = min(timeout_seconds, seconds_to_commit)
-        deliveries = await self._read_verified(offsets, timeout_seconds)
+        deliveries = await self._read(offsets, timeout_seconds)
         ready, gaps = split_at_gaps(offsets, deliveries)
+        self._stalled.update(offsets, gaps=gaps.keys(), unverified=self._unverified)
 
-        for batch in self._form_batches(ready):
-            if not await self._process(batch):
-                return len(ready)
-            self._stored_offsets |= batch.offsets
+        batch = self._form_batch(ready)
+        if batch.offsets and not await self._process(batch):
+            return len(ready)
+
+        self._stored_offsets |= batch.offsets
         offsets |= {delivery.stream: delivery.number for delivery in ready}
 
         if gaps or self._clock.monotonic() >= self._next_commit_at:
@@ -186,11 +195,10 @@ class Consumer:
         if self._read_offsets is None and self._stored_offsets == self._loaded_offsets:
             await self._clock.sleep(CONFLICT_BACKOFF_SECONDS)
 
-    def _form_batches(self, deliveries: Sequence[DeliveredEvent]) -> list[_Batch]:
-        """Divide the wanted events into transactions. Unless the handler is grouped, each has one event for it."""
-        batches = [_Batch()]
+    def _form_batch(self, deliveries: Sequence[DeliveredEvent]) -> _Batch:
+        """Select the events that the handler or an external subscriber wants."""
+        batch = _Batch()
         for delivery in deliveries:
-            batch = batches[-1]
             receivers = [
                 subscriber for subscriber in self._external if subscriber.accepts(delivery)
             ]
@@ -202,10 +210,8 @@ class Consumer:
                 batch.offsets[delivery.stream] = delivery.number
             if is_handled:
                 batch.handled.append(delivery)
-                if not self._is_grouped:
-                    batches.append(_Batch())
 
-        return [batch for batch in batches if batch.offsets]
+        return batch
 
     async def _load_offsets(self) -> dict[str, int]:
         async with self._database.read() as connection:
@@ -221,6 +227,7 @@ class Consumer:
         self._server_id = server_id
         self._stored_offsets = dict(offsets)
         self._loaded_offsets = dict(offsets)
+        self._room = 0  # Another replica may have filled the queue.
         return offsets
 
     async def _hold_back_unread(self, offsets: Mapping[str, int]) -> None:
@@ -233,26 +240,34 @@ class Consumer:
             extra = {"group": self._group, "streams": sorted(self._unverified)}
             log.info("consumer is waiting for publishers to verify its unread events", extra=extra)
 
-    async def _read_verified(
+    async def _read(
         self, offsets: Mapping[str, int], timeout_seconds: float
     ) -> Sequence[DeliveredEvent]:
-        """Read the next events of the streams that are not held back."""
+        """Read the next events of the streams that are not held back, as far as the queue has room for them."""
+        if self._room < MAX_BATCH_SIZE:
+            async with self._database.read() as connection:
+                self._room = await self._queue.count_room(connection)
         if self._unverified:
             self._unverified = await self._broker.find_unverified(self._group, self._unverified)
-        if self._unverified:
-            timeout_seconds = min(timeout_seconds, VERIFICATION_POLL_INTERVAL_SECONDS)
+
+        is_paused = self._room < MAX_BATCH_SIZE
+        if is_paused or self._unverified:
+            timeout_seconds = min(timeout_seconds, POLL_INTERVAL_SECONDS)
 
         readable = {
             stream: number for stream, number in offsets.items() if stream not in self._unverified
         }
-        if readable:
-            return await self._broker.read(readable, MAX_BATCH_SIZE, timeout_seconds)
+        if readable and not is_paused:
+            count = min(MAX_BATCH_SIZE, math.ceil(self._room / len(readable)))
+            return await self._broker.read(readable, count, timeout_seconds)
 
         await self._clock.sleep(timeout_seconds)
         return ()
 
     @asynccontextmanager
-    async def _consuming(self, batch: _Batch) -> AsyncIterator[UnitOfWork]:
+    async def _consuming(
+        self, batch: _Batch, *, runs_handler: bool = False
+    ) -> AsyncIterator[UnitOfWork]:
         """Open a unit of work that marks messages as consumed, and finally queues those for external subscribers.
 
         Raises:
@@ -261,7 +276,11 @@ class Consumer:
         async with self._database.transaction(is_background=True) as connection:
             if self._database.server_id != self._server_id:
                 raise AlreadyConsumedError
-            if not await self._inbox(connection).advance(batch.offsets, self._stored_offsets):
+
+            inbox = self._inbox(connection)
+            if not await inbox.advance(
+                batch.offsets, self._stored_offsets, runs_handler=runs_handler
+            ):
                 raise AlreadyConsumedError
 
             unit = UnitOfWork(self._context, connection)
@@ -269,43 +288,64 @@ class Consumer:
 
             for subscriber, deliveries in batch.copies.items():
                 await append_jobs(connection, subscriber.group, list(map(to_job, deliveries)))
-                unit.after_commit(self._retry_queue.wake)
+                unit.after_commit(self._queue.wake)
             failpoint(f"consumer.before-commit:{self._group}")
 
         failpoint(f"consumer.after-commit:{self._group}")
         unit.notify_committed()
 
     async def _process(self, batch: _Batch) -> bool:
-        """Run the handler on received messages or queue them for retry; return False if another replica was first."""
-        streams = {delivery.stream for delivery in batch.handled}
+        """Queue the events of a read, or apply them as a batch. Return False if another replica was first."""
         try:
-            if streams & self._interrupted:
+            if self._is_grouped and batch.handled:
+                await self._apply_batch(batch)
+            else:
                 async with self._consuming(batch) as unit:
-                    await self._defer(unit, batch.handled, "", interruptions=1)
-                self._interrupted -= streams
-                return True
-
-            with process_spans(self._group, batch.handled) as traced:
-                try:
-                    async with self._consuming(batch) as unit:
-                        if traced:
-                            await self._apply_or_defer(unit, traced)
-                except AlreadyConsumedError:
-                    raise
-                except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
-                    failure = self._report_failure(traced, error)
-                    # If the database is unavailable this fails too, and the same messages are read again.
-                    async with self._consuming(batch) as unit:
-                        await self._defer(unit, traced, failure)
+                    await self._enqueue(unit, batch.handled)
         except AlreadyConsumedError:
             return False
 
         return True
 
-    async def _apply_or_defer(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
-        """Run the message handler. If it fails for several messages, move them to the retry queue in this transaction.
+    async def _enqueue(
+        self,
+        unit: UnitOfWork,
+        deliveries: Sequence[DeliveredEvent],
+        error: str = "",
+        interruptions: int = 0,
+    ) -> None:
+        obsolete = [events for delivery in deliveries for events in self._list_replaced(delivery)]
+        async with self._queue.replacing(unit, obsolete):
+            await self._queue.add(unit.connection, deliveries, error, interruptions=interruptions)
 
-        That keeps the claim, so a replica that waits for it does not repeat the failing batch. A single message saves
+        self._room -= len(deliveries)
+        unit.after_commit(self._queue.wake)
+
+    async def _apply_batch(self, batch: _Batch) -> None:
+        """Run the handler in the transaction that advances the offsets, or queue the events if that fails."""
+        streams = {delivery.stream for delivery in batch.handled}
+        if streams & self._interrupted:
+            async with self._consuming(batch) as unit:
+                await self._enqueue(unit, batch.handled, interruptions=1)
+            self._interrupted -= streams
+            return
+
+        with process_spans(self._group, batch.handled) as traced:
+            try:
+                async with self._consuming(batch, runs_handler=True) as unit:
+                    await self._apply_or_defer(unit, traced)
+            except AlreadyConsumedError:
+                raise
+            except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
+                failure = self._report_failure(traced, error)
+                # If the database is unavailable this fails too, and the same messages are read again.
+                async with self._consuming(batch) as unit:
+                    await self._enqueue(unit, traced, failure)
+
+    async def _apply_or_defer(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
+        """Run the handler. If it fails for several events, move them to the queue in this transaction.
+
+        That keeps the claim, so a replica that waits for it does not repeat the failing batch. A batch of one saves
         the savepoint: its error rolls the transaction back.
         """
         if len(deliveries) == 1:
@@ -323,15 +363,15 @@ class Consumer:
             # A task that outlives the handler must add nothing to what now commits.
             unit.is_closed = True
             failure = self._report_failure(deliveries, error)
-            await self._defer(unit, deliveries, failure)
+            await self._enqueue(unit, deliveries, failure)
 
     async def _apply_claimed(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         """Run the handler on messages just marked as consumed.
 
-        A message is queued for retry instead if an earlier one with the same subject (ordering key) is still queued.
+        A message is queued instead if an earlier one with the same subject (ordering key) is still queued.
         """
         subjects = {delivery.subject for delivery in deliveries}
-        blocked_subjects = await self._retry_queue.find_blocked_subjects(unit.connection, subjects)
+        blocked_subjects = await self._queue.find_blocked_subjects(unit.connection, subjects)
 
         ready = [delivery for delivery in deliveries if delivery.subject not in blocked_subjects]
         if ready:
@@ -339,9 +379,7 @@ class Consumer:
 
         blocked = [delivery for delivery in deliveries if delivery.subject in blocked_subjects]
         if blocked:
-            await self._defer(
-                unit, blocked, "blocked by an earlier deferred message with the same subject"
-            )
+            await self._enqueue(unit, blocked)
 
     def _report_failure(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> str:
         """Log a failed batch, and return the error to store with each of its events."""
@@ -357,28 +395,8 @@ class Consumer:
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
-        # The text may quote any of the events, and an erasure finds it only beside that event.
-        if len(deliveries) == 1:
-            return describe_exception(error)
-        return f"{type(error).__name__} in a batch"
-
-    async def _defer(
-        self,
-        unit: UnitOfWork,
-        deliveries: Sequence[DeliveredEvent],
-        error: str,
-        interruptions: int = 0,
-    ) -> None:
-        obsolete = [
-            (delivery.subject, name)
-            for delivery in deliveries
-            for name in self._list_replaced(delivery)
-        ]
-        async with self._retry_queue.replacing(unit, obsolete):
-            await self._retry_queue.add(
-                unit.connection, deliveries, error, interruptions=interruptions
-            )
-        unit.after_commit(self._retry_queue.wake)
+        # Of several events, most are healthy. The one that is not fails again by itself.
+        return describe_exception(error) if len(deliveries) == 1 else ""
 
     async def _run_handler(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
         await self._apply(unit, deliveries)
@@ -386,7 +404,7 @@ class Consumer:
 
         for event_type in {delivery.type for delivery in deliveries}:
             queue_lag = self._context.get(QueueLag)
-            unit.after_commit(partial(queue_lag.note_handled, self._retry_queue.kind, event_type))
+            unit.after_commit(partial(queue_lag.note_handled, self._queue.kind, event_type))
 
     async def _commit_offsets(
         self, offsets: dict[str, int], missing: Mapping[str, int | None]
@@ -487,7 +505,7 @@ class Consumer:
                 stream=stream,
                 number=upto,
             )
-            await self._retry_queue.add(connection, [placeholder], error, dead_lettered=True)
+            await self._queue.add(connection, [placeholder], error, dead_lettered=True)
 
         log.error(
             "consumer skipped purged messages",

@@ -45,6 +45,10 @@ _JOB_AS_MESSAGE = """
              split_part(kind, ':', 2)) AS type,
     coalesce(attributes->>'id', '') AS event_id, attributes->>'step' AS step, attributes->>'operation' AS operation
 """
+_HAS_FAILED_KEY = """
+    EXISTS (SELECT FROM dockyard.jobs AS first_of_key
+             WHERE (kind, key) = (jobs.kind, jobs.key) AND due_at IS NOT NULL AND error <> '')
+"""
 SELECT_PAGE = text(
     f"""
     SELECT message_id::text, kind, handler, subject, type, event_id, error, failures, scheduled_at AS since,
@@ -52,7 +56,7 @@ SELECT_PAGE = text(
            extract(epoch FROM now() - scheduled_at)::float8 AS age_seconds
       FROM (SELECT {_JOB_AS_MESSAGE}, parked, error, failures, scheduled_at FROM dockyard.jobs
              WHERE id > :after AND parked = ANY(:parked) AND scheduled_at <= now()
-               AND (error <> '' OR attributes ? 'stream') ORDER BY id LIMIT :limit) AS failed
+               AND (error <> '' OR attributes ? 'stream' AND {_HAS_FAILED_KEY}) ORDER BY id LIMIT :limit) AS failed
      ORDER BY failed.message_id
     """  # noqa: S608  (a constant)
 ).bindparams(bindparam("after", type_=BigInteger), bindparam("limit", type_=Integer))

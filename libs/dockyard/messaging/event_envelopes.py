@@ -10,7 +10,7 @@ from opentelemetry.trace import INVALID_SPAN, Span
 from dockyard.errors import InvalidRequestError
 from dockyard.payloads import to_safe_text
 
-# The limit for an event's key in UTF-8. A consumer's retry queue has an index on it, which cannot hold long values.
+# The limit for an event's key in UTF-8. A consumer's event queue has an index on it, which cannot hold long values.
 MAX_KEY_BYTES = 1024
 
 

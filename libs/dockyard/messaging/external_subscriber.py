@@ -18,8 +18,8 @@ from dockyard.handlers.watchdog import CLEAN_UP_SECONDS, Invocation, run_handler
 from dockyard.jobs.queue import JobKind, JobQueue
 from dockyard.jobs.table import Job
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.event_queue import from_job
 from dockyard.messaging.queue_lag import QueueLag
-from dockyard.messaging.retry_queue import from_job
 from dockyard.messaging.subscriptions import EventSelector, KnownTypes
 from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import fill_defaults
@@ -108,7 +108,7 @@ class ExternalSubscriber:
         self._kind = JobKind(
             self.group,
             self._deliver,
-            f"deferred messages of {self.group}",
+            f"queued events of {self.group}",
             is_transactional=False,
             lease_seconds=subscription.timeout_seconds + LEASE_MARGIN_SECONDS,
             max_concurrency=subscription.max_concurrency,

@@ -11,8 +11,8 @@ from sqlalchemy import Text, bindparam, text
 from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.connection import Connection
 
-# How long a batch waits for a row lock before it is deferred. The whole group is blocked during this wait.
-LOCK_TIMEOUT_MS = 1000
+# How long a handler waits for a row lock while it holds the offsets. The whole group is blocked during this wait.
+LOCK_TIMEOUT_MS = 100
 
 _GROUP = bindparam("consumer_group", type_=Text)
 
@@ -35,7 +35,7 @@ SELECT_OFFSETS = text(
 # messages or the database was restored. The rows stay locked until commit, so a competing replica waits and then finds
 # the offsets changed. Rows are locked in sorted order to prevent deadlocks.
 #
-# Also shortens the transaction's lock timeout, because the rest of the group waits for this transaction.
+# Also sets the lock timeout for the rest of the transaction, unless that parameter is null.
 CLAIM = text(
     """
     WITH locked AS (
@@ -44,7 +44,8 @@ CLAIM = text(
     UPDATE dockyard.inbox SET number = read.upto
       FROM unnest(:streams, :expected, :uptos) AS read (stream, expected, upto) JOIN locked USING (stream)
      WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number = read.expected
-    RETURNING inbox.stream, set_config('lock_timeout', :lock_timeout_ms, true)
+    RETURNING inbox.stream,
+              set_config('lock_timeout', coalesce(:lock_timeout_ms, current_setting('lock_timeout')), true)
     """
 ).bindparams(
     _GROUP,
@@ -88,17 +89,19 @@ class Inbox:
         """Return whether the consumer group's offsets in the database equal `expected` for each stream listed there."""
         return await self._select_offsets(list(expected)) == expected
 
-    async def advance(self, offsets: Mapping[str, int], expected: Mapping[str, int]) -> bool:
+    async def advance(
+        self, offsets: Mapping[str, int], expected: Mapping[str, int], *, runs_handler: bool = False
+    ) -> bool:
         """Move each stream's offset to `offsets` if it equals `expected`, and return whether all of them did.
 
-        Also locks the offset rows, and sets the lock timeout for the rest of the transaction.
+        Also locks the offset rows. If the transaction `runs_handler`, its lock timeout becomes `LOCK_TIMEOUT_MS`.
         """
         params = {
             "consumer_group": self._group,
             "streams": list(offsets),
             "expected": [expected[stream] for stream in offsets],
             "uptos": list(offsets.values()),
-            "lock_timeout_ms": str(LOCK_TIMEOUT_MS),
+            "lock_timeout_ms": str(LOCK_TIMEOUT_MS) if runs_handler else None,
         }
         advanced = await self._connection.execute(CLAIM, params)
         return len(advanced) == len(offsets)

@@ -1,6 +1,6 @@
 """The lag of the events that a service has read and not handled, which it reports to their publishers.
 
-A failed event leaves its stream for a queue in the subscriber's database, so the stream's offset does not show it. A
+An event leaves its stream for a queue in the subscriber's database, so the stream's offset does not show it. A
 key in that queue is *behind* if it only waits for its turn, or if no event of its type has been handled since it
 arrived. The lag is the age of the third oldest such key, so a poison event or a slow key is no lag.
 """

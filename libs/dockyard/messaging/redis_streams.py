@@ -518,7 +518,7 @@ def _list_entries(response: Any, prefix: str) -> list[tuple[str, int, Mapping[by
 
 
 def _decode_attribute(stream: str, number: int, name: bytes, fields: Mapping[bytes, bytes]) -> str:
-    """Decode an entry's attribute. One that is too long for the retry queue is cut, and a hash keeps it distinct."""
+    """Decode an entry's attribute. One that is too long for the event queue is cut, and a hash keeps it distinct."""
     text = _decode(fields.get(name, b""))
     encoded = text.encode()
     if len(encoded) <= MAX_KEY_BYTES:

@@ -6,11 +6,11 @@ from functools import partial
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.consumer import Consumer
+from dockyard.messaging.event_queue import KIND_PREFIX
 from dockyard.messaging.external_subscriber import ExternalSubscriber, ExternalSubscription
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.queue_lag import QueueLag
 from dockyard.messaging.redis_streams import RedisStreamsBroker
-from dockyard.messaging.retry_queue import KIND_PREFIX
 from dockyard.messaging.subscriptions import EventDispatcher, Subscription
 from dockyard.messaging.topics import Topic, published_streams, subscribed_streams, topic_of
 from dockyard.process.dependency_check import check_dependency

@@ -12,6 +12,7 @@ from dockyard.errors import UnknownContractError, check_timeout
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.messaging.event_envelopes import DeliveredEvent
+from dockyard.messaging.event_queue import ObsoleteEvents
 from dockyard.messaging.topics import Topic
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import restore_context, use_context
@@ -104,12 +105,13 @@ class EventSelector:
 
 
 class Subscription(EventSelector):
-    """A handler that runs in the consumer's transaction, and the events that it wants.
+    """A handler that runs in the transaction that consumes its events, and the events that it wants.
 
     Attributes:
         list_handlers: Returns the names of the application's handlers, each with whether it lets several events share
             a transaction. It is called at startup.
-        replaces: Maps an event type to the types of the events that it makes obsolete. See `RetryQueue.replacing`.
+        replaces: Maps an event type to the types of the events that it makes obsolete. See `EventQueue.replacing`.
+        replaces_only_failed: If true, an obsolete event that has not failed keeps its place.
     """
 
     def __init__(
@@ -121,10 +123,12 @@ class Subscription(EventSelector):
         list_handlers: Callable[[], Sequence[tuple[str, bool]]],
         *,
         replaces: Mapping[type, Sequence[type]] | None = None,
+        replaces_only_failed: bool = False,
     ) -> None:
         super().__init__(topic, event_types, when)
         self.list_handlers = list_handlers
         self.replaces = replaces or {}
+        self.replaces_only_failed = replaces_only_failed
         self._handler = handler
 
     async def handle(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
@@ -189,19 +193,23 @@ class EventDispatcher:
             return True
         return any(subscription.accepts(delivery) for subscription in self._subscriptions)
 
-    def list_replaced(self, delivery: DeliveredEvent) -> list[str]:
-        """Return the names of the event types that a delivery replaces, if they wait in the retry queue of its key."""
+    def list_replaced(self, delivery: DeliveredEvent) -> list[ObsoleteEvents]:
+        """Return the events that a delivery replaces, if they are in the queue."""
         topic = self._topic
-        names: list[str] = []
+        replaced: list[ObsoleteEvents] = []
         for subscription in self._subscriptions:
             for event_type, obsolete_types in subscription.replaces.items():
                 has_type = topic.codec(event_type).name == delivery.type
                 if has_type and not topic.forbids(delivery.publisher, event_type):
-                    names += [topic.codec(obsolete).name for obsolete in obsolete_types]
-        return names
+                    names = [topic.codec(obsolete).name for obsolete in obsolete_types]
+                    only_if_failed = subscription.replaces_only_failed
+                    replaced += [
+                        ObsoleteEvents(delivery.subject, name, only_if_failed) for name in names
+                    ]
+        return replaced
 
     async def apply(self, unit: UnitOfWork, deliveries: Sequence[DeliveredEvent]) -> None:
-        """Run the subscriptions in the consumer's transaction, in the order of their declaration for each event."""
+        """Run the subscriptions in the given unit of work, in the order of their declaration for each event."""
         for delivery in deliveries:
             self._known_types.require(delivery)
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from opentelemetry.context import Context
 from opentelemetry.trace import Span, SpanKind
 
+from dockyard.jobs.table import JobSupersededError
 from dockyard.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from dockyard.messaging.inbox import AlreadyConsumedError
 from dockyard.telemetry import names
@@ -53,6 +54,8 @@ def process_spans(
             yield traced
     except AlreadyConsumedError:
         spans.clear()
+        raise
+    except JobSupersededError:  # The event was replaced or claimed again, which is no failure.
         raise
     except Exception as error:
         # A batch's error cannot be attributed to one event. Each event is then retried alone.

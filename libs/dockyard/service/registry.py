@@ -279,6 +279,7 @@ class ServiceRegistry(Generic[S]):
             None,
             lambda: handlers,
             replaces=list_hook_replacements(tracker.choreography),
+            replaces_only_failed=True,  # The flow's timeline needs the others.
         )
         self.messaging.add_subscription(subscription)
         self.add_resource(lambda context: tracker.open(context, self.messaging.broker))

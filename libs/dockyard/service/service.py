@@ -489,13 +489,16 @@ class Service(Generic[S]):
         `tx.id`. If the handler raises or times out, the event is retried, and finally becomes a dead letter. See
         `dockyard.messaging`.
 
+        Events with different keys run concurrently: three on each replica, with the default `DATABASE_POOL_SIZE`. So
+        the handler must not rely on the order between keys, and needs a lock or a constraint to check and then write.
+
         Args:
             topic: The topic to consume.
             event_type: The type of the events to handle. Several handlers of one type run in the order of their
                 declaration, and commit together.
             *more_types: Further types for the same handler.
             when: A filter. An event for which it returns False is skipped without a database transaction.
-            timeout_seconds: How long the handler may run, while later events wait. See `action`.
+            timeout_seconds: How long the handler may run, while later events of its key wait. See `action`.
 
         Raises:
             ValueError: If the topic does not declare an event type, or this service as a subscriber.
@@ -525,8 +528,12 @@ class Service(Generic[S]):
 
         The handler is `async def handle(batch)`. The batch is a non-empty sequence of `(tx, event)` pairs that share
         one database transaction, with at most one event per key. If the handler raises, each event is retried alone.
-        If the service also has a `subscribe` handler for the topic, each batch has one event, and the service logs a
-        warning when it starts.
+
+        The service runs one batch of a topic at a time, however many replicas it has, so use this for quick handlers.
+        A batch waits 0.1 s for a locked row. Its events then go to the event queue, from which every replica runs them.
+
+        If the service also has a `subscribe` handler for the topic, each batch has one event and runs as `subscribe`
+        describes. The service then logs a warning when it starts.
         """
         topic.refuse_if_choreographed()
 
@@ -704,7 +711,8 @@ class Service(Generic[S]):
             timeout_code: The failure code of a flow that has missed that timeout.
             kind: The stored name of the flows, which operators see. Defaults to the choreography's name.
             describe: Returns the detail that the timeline shows for an event. By default there is none.
-            group_commit: Let the events that arrive together, and their hooks, share a transaction. See `action`.
+            group_commit: Let the events that arrive together, and their hooks, share a transaction. See `action`. The
+                service then runs one group at a time. By default, all replicas handle different flows concurrently.
 
         Raises:
             ValueError: If another service is the starter, or this one already tracks the choreography or its `kind`.

@@ -114,4 +114,5 @@ def declare_firing(
             await executor.submit(job, key=job.id)
         return None
 
-    context.get(JobQueue).declare(JobKind(kind, fire, "timers", RETRY, ensure_job=ensure_job))
+    job_kind = JobKind(kind, fire, "timers", RETRY, is_released_at_stop=True, ensure_job=ensure_job)
+    context.get(JobQueue).declare(job_kind)

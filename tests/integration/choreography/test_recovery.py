@@ -1,5 +1,6 @@
 """Tests that a flow ends without an operator if a step is late, or if a step or a hook keeps failing."""
 
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import make_dataclass
@@ -145,6 +146,31 @@ async def test_a_compensation_replaces_the_trigger_that_keeps_failing(
     assert "a typo" in vars(replaced)["error"]
 
 
+async def test_a_compensation_replaces_no_healthy_event_of_the_timeline(
+    run_chain: RunChain,
+) -> None:
+    chain = await run_chain("bank")
+    desk = chain.running["desk"]
+    chain.errors["first"] = UnavailableError("the bank is closed")
+    flow_id = await chain.start()
+
+    # The starter's events of this flow wait behind a dead letter.
+    await desk.rows(
+        "INSERT INTO dockyard.jobs (kind, key, parked) VALUES ('event:desk-chain', $1, true)",
+        flow_id,
+    )
+    chain.errors.clear()
+    await chain.wait_for_effect("first")
+    await chain.abort(flow_id)
+    await until(
+        lambda: desk.rows(
+            "SELECT FROM dockyard.jobs WHERE attributes->>'type' = 'FirstCompensated'"
+        )
+    )
+
+    assert ("FirstDone",) in await desk.rows(SELECT_QUEUED_EVENTS)
+
+
 async def test_an_abort_overtakes_no_failing_compensation(run_chain: RunChain) -> None:
     chain = await run_chain("desk desk")
     chain.errors = {"middle": NotFoundError("no such item"), "undo first": KeyError("a typo")}
@@ -174,29 +200,30 @@ async def test_a_refusal_in_on_success_aborts_the_flow(
 
 
 @pytest.mark.real_timeouts
-async def test_an_event_ages_while_those_of_the_same_read_are_handled(
+async def test_an_event_ages_while_it_waits_for_a_connection(
     run_chain: RunChain, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level(logging.INFO)
     chain = await run_chain("bank")
     chain.timeout_seconds = 1
     chain.step_seconds = 1
 
-    async def has_disposed_of_four() -> bool:
+    async def has_disposed_of_all() -> bool:
         handled = chain.effects.count("first")
         skipped = caplog.text.count("skipped a step")
-        # The flow's abort deletes an event that still waits in the retry queue.
+        # The flow's abort deletes an event that still waits in the queue.
         replaced = caplog.text.count("replaced a queued event")
-        return handled + skipped + replaced >= 4
+        return handled + skipped + replaced >= 7
 
-    await chain.start(count=5)
+    await chain.start(count=7)  # Three run at once, and three more are claimed with them.
     await chain.wait_for_effect("choreography-timed-out", count=4)
     # The starter can abort the flows before the participant has reached their events.
-    await until(has_disposed_of_four)
+    await until(has_disposed_of_all)
 
-    assert chain.effects.count("first") <= 1
+    assert chain.effects.count("first") <= 3
 
 
-async def test_a_later_trigger_has_the_timeout_and_ages_in_the_retry_queue(
+async def test_a_later_trigger_has_the_timeout_and_ages_in_the_queue(
     run_chain: RunChain,
 ) -> None:
     chain = await run_chain("desk bank")

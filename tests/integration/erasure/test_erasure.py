@@ -33,7 +33,7 @@ from dockyard.errors import StartupError
 from dockyard.jobs.queue import JobKind, JobQueue
 from dockyard.jobs.table import Job, append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.retry_queue import to_job
+from dockyard.messaging.event_queue import to_job
 from examples.how_to import erasure as guide
 from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (

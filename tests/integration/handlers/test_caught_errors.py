@@ -1,7 +1,7 @@
 """G13: other work does not change a handler's outcome, even if the handler catches database errors."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -209,7 +209,7 @@ async def test_a_handler_that_goes_on_until_its_timeout_is_not_blamed(
     assert describe(outcome) == "database-busy"
 
 
-@pytest.mark.parametrize("kind", ["grouped command", "subscriber"])
+@pytest.mark.parametrize("kind", ["grouped command", "batch subscriber"])
 async def test_work_whose_lock_timeout_is_short_runs_again_and_waits(
     url: str, clean_redis: str, kind: str
 ) -> None:
@@ -229,7 +229,11 @@ async def test_work_whose_lock_timeout_is_short_runs_again_and_waits(
 
     runs: list[Note] = []
     pay = service.command(group_commit=True)(pay_both)
-    service.subscribe(NOTES, Note)(pay_both)
+
+    @service.subscribe_batch(NOTES, Note)
+    async def pay_all(batch: Sequence[tuple[Transaction, Note]]) -> None:
+        await pay_both(*batch[0])
+
     redis: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": "notes"}
 
     async with (
@@ -237,7 +241,7 @@ async def test_work_whose_lock_timeout_is_short_runs_again_and_waits(
         asyncio.TaskGroup() as tasks,
     ):
         async with running.locking(LOCK_SECOND):
-            if kind == "subscriber":
+            if kind == "batch subscriber":
                 async with service.transaction() as tx:
                     tx.publish(NOTES, Note("due"), key="payroll")
             else:

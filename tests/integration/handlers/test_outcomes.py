@@ -1,6 +1,7 @@
 """Tests of what follows a handler that is refused, runs a long statement, or takes long in the background."""
 
 import asyncio
+from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial
 from typing import Any
@@ -128,9 +129,18 @@ async def test_a_statement_beyond_the_setting_is_the_handlers_own_timeout(
     assert raised.value.code == "handler-timeout"
 
 
-@pytest.mark.parametrize(("topic_count", "share"), [(0, 4), (8, 6)], ids=["timers", "subscribers"])
+@pytest.mark.parametrize(
+    ("topic_count", "is_batch", "share"),
+    [(0, False, 4), (8, False, 4), (8, True, 6)],
+    ids=["timers", "subscribers", "batches"],
+)
 async def test_background_work_leaves_connections_for_requests(
-    make_database: DatabaseFactory, clean_redis: str, topic_count: int, share: int
+    make_database: DatabaseFactory,
+    clean_redis: str,
+    topic_count: int,
+    share: int,
+    *,
+    is_batch: bool,
 ) -> None:
     service, release, begun = Service("notes"), asyncio.Event(), list[Note]()
 
@@ -138,6 +148,9 @@ async def test_background_work_leaves_connections_for_requests(
         begun.append(note)
         if note.name != "first":
             await release.wait()
+
+    async def hang_batch(batch: Sequence[tuple[Transaction, Note]]) -> None:
+        await hang(*batch[0])
 
     async def has_begun() -> bool:
         return len(begun) >= topic_count
@@ -156,7 +169,10 @@ async def test_background_work_leaves_connections_for_requests(
     ]
     for topic in topics:
         service.publishes(topic)
-        service.subscribe(topic, Note, timeout_seconds=WAIT_TIMEOUT_SECONDS)(hang)
+        if is_batch:
+            service.subscribe_batch(topic, Note, timeout_seconds=WAIT_TIMEOUT_SECONDS)(hang_batch)
+        else:
+            service.subscribe(topic, Note, timeout_seconds=WAIT_TIMEOUT_SECONDS)(hang)
 
     url = await make_database("notes", seed_sql=SEED_SQL)
     async with run_service(

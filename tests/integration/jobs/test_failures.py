@@ -31,7 +31,7 @@ from dockyard.jobs.queue import MAX_FAILURES, JobQueue
 from dockyard.jobs.suspects import PARKED_LEVEL, Suspects
 from dockyard.jobs.table import append_jobs, promote_successors
 from dockyard.messaging.event_envelopes import DeliveredEvent
-from dockyard.messaging.retry_queue import to_job
+from dockyard.messaging.event_queue import to_job
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome

@@ -381,7 +381,7 @@ async def test_an_outage_is_lag_and_makes_no_dead_letter(
     broker: Broker, run_relay: RelayFactory
 ) -> None:
     components = {
-        "deferred messages of external:readings:kafka.outage.out",
+        "queued events of external:readings:kafka.outage.out",
         "consumer relay-from-outage.in",
     }
 

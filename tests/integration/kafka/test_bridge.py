@@ -30,7 +30,7 @@ from dockyard.kafka import KafkaBridge, KafkaMessage, client, importer
 from dockyard.kafka.importer import Importer, ImportHandler
 from dockyard.kafka.records import KafkaRecord
 from dockyard.kafka.settings import KafkaSettings
-from dockyard.messaging import retry_queue
+from dockyard.messaging import event_queue
 from dockyard.messaging.inbox import AlreadyConsumedError
 from dockyard.payloads import codec_for
 from tests.integration.kafka.relay import READINGS, Reading, store
@@ -94,7 +94,7 @@ async def importing(
 
 @pytest.fixture(autouse=True)
 def one_immediate_retry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retry_queue, "RETRY", retry_rule.RetryPolicy(1, 0))
+    monkeypatch.setattr(event_queue, "RETRY", retry_rule.RetryPolicy(1, 0))
 
 
 def reading(number: int, key: bytes | None = b"a", **attributes: str) -> KafkaRecord:

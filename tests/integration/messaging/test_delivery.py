@@ -225,7 +225,7 @@ async def test_the_error_of_a_batch_is_not_copied_to_other_subjects(
         error
         for (error,) in await harness.rows("SELECT error FROM dockyard.jobs WHERE key <> 'ada'")
     ]
-    assert errors and not any("of-ada" in error for error in errors)
+    assert set(errors) == {""}
 
 
 async def test_a_failed_batch_accepts_no_more_writes(harness: MessagingHarness) -> None:

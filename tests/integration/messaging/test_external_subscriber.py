@@ -271,9 +271,7 @@ async def test_an_outage_makes_no_dead_letters_and_holds_back_nothing_else(
         tx.after_commit(lambda: handled.append(event))
 
     async def shows_lag() -> bool:
-        return (
-            (find_lag(f"deferred messages of {GROUP}") or 0) > 0 == find_lag("consumer notes-notes")
-        )
+        return (find_lag(f"queued events of {GROUP}") or 0) > 0 == find_lag("consumer notes-notes")
 
     async with system.run(service) as running:
         await publish(running, a=[1, 2, 3], b=[1], c=[1], hangs=[1])

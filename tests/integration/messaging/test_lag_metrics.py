@@ -66,6 +66,6 @@ async def test_deferred_messages_and_dead_letters_are_reported(harness: Messagin
     await harness.deliver(HOTELS_GROUP)
     await harness.rows(BACKDATE_SQL.format("jobs", "scheduled_at"))
     await harness.context.get(JobQueue).create_backlog_monitor().poll()
-    component = f"deferred messages of {HOTELS_GROUP}"
+    component = f"queued events of {HOTELS_GROUP}"
     assert REGISTRY.get_sample_value(names.METRIC_PARKED_ITEMS, {"component": component}) == 1
     assert lag_seconds(component) >= HOUR

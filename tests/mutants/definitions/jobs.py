@@ -5,6 +5,7 @@ from tests.mutants.mutant import Mutant
 FLOW_TESTS = "tests/integration/choreography/test_recovery.py"
 REACTION_TESTS = "tests/integration/choreography/test_reactions.py"
 TESTS = "tests/integration/jobs/test_failures.py"
+EVENT_TESTS = "tests/integration/messaging/test_event_queue.py"
 
 MUTANTS = (
     Mutant(
@@ -38,9 +39,88 @@ MUTANTS = (
     Mutant(
         "a shutdown counts as an interruption",
         "libs/dockyard/jobs/queue.py",
-        "open_attempts = open_attempts - 1 WHERE",
-        "open_attempts = open_attempts WHERE",
+        "open_attempts = open_attempts - 1,",
+        "open_attempts = open_attempts,",
         (f"{TESTS}::test_a_shutdown_does_not_count",),
+    ),
+    Mutant(
+        "queued events ignore the size of the pool",
+        "libs/dockyard/messaging/event_queue.py",
+        "CLAIMS_PER_CONNECTION * executor.max_concurrency",
+        "6",
+        (f"{EVENT_TESTS}::test_concurrency_follows_the_pool_and_the_replicas[20-9]",),
+    ),
+    Mutant(
+        "a queued event fails while it waits for a connection",
+        "libs/dockyard/handlers/executor.py",
+        "ticket.start_waiting(MAX_TIMEOUT_SECONDS)",
+        "self._start_waiting(ticket)",
+        (f"{EVENT_TESTS}::test_waiting_events_are_lag_but_no_failures",),
+    ),
+    Mutant(
+        "healthy queued events are listed as failures",
+        "libs/dockyard/messaging/dead_letters.py",
+        "due_at IS NOT NULL AND error <> '')",
+        "due_at IS NOT NULL)",
+        (f"{EVENT_TESTS}::test_a_failed_event_is_listed_with_those_behind_it",),
+    ),
+    Mutant(
+        "queued events never pause the consumer",
+        "libs/dockyard/messaging/consumer.py",
+        "if readable and not is_paused:",
+        "self._room = max(self._room, 1)\n        if readable:",
+        (f"{EVENT_TESTS}::test_a_long_backlog_stays_in_the_outbox",),
+    ),
+    Mutant(
+        "failed queued events pause the consumer",
+        "libs/dockyard/messaging/event_queue.py",
+        " AND (failing_since IS NOT NULL) IS FALSE",
+        "",
+        (f"{EVENT_TESTS}::test_some_backlogs_do_not_pause_the_consumer[failed keys]",),
+    ),
+    Mutant(
+        "the queued events of one key pause the consumer",
+        "libs/dockyard/messaging/event_queue.py",
+        "of_all_keys - of_busiest_key",
+        "of_all_keys",
+        (f"{EVENT_TESTS}::test_some_backlogs_do_not_pause_the_consumer[one slow key]",),
+    ),
+    Mutant(
+        "queued events are claimed without lanes",
+        "libs/dockyard/jobs/queue.py",
+        "running + row_number() OVER (PARTITION BY is_retry ORDER BY due_at, id), due_at, id",
+        "due_at, id",
+        (f"{EVENT_TESTS}::test_a_backlog_leaves_slots_for_the_other_lane[retries]",),
+    ),
+    Mutant(
+        "all queued events wait for a locked row",
+        "libs/dockyard/handlers/connection_limits.py",
+        "MONOTONIC() < self._avoid_locks_until",
+        "False",
+        (
+            f"{EVENT_TESTS}::test_a_row_that_stays_locked_delays_only_the_events_that_need_it[ordinary]",
+        ),
+    ),
+    Mutant(
+        "a stop keeps the leases of queued events",
+        "libs/dockyard/messaging/event_queue.py",
+        "is_released_at_stop=True",
+        "is_released_at_stop=False",
+        (f"{EVENT_TESTS}::test_an_orderly_stop_makes_the_claimed_events_due",),
+    ),
+    Mutant(
+        "a stop loses a claim of queued events",
+        "libs/dockyard/jobs/queue.py",
+        "await self._claim_despite_cancellation():",
+        "await self._claim(self._kinds):",
+        (f"{EVENT_TESTS}::test_a_stop_during_a_claim_releases_its_events",),
+    ),
+    Mutant(
+        "a batch overtakes queued events",
+        "libs/dockyard/messaging/consumer.py",
+        "await self._queue.find_blocked_subjects(unit.connection, subjects)",
+        "set()",
+        (f"{EVENT_TESTS}::test_a_release_that_changes_the_form_keeps_the_order[ordinary-batch]",),
     ),
     Mutant(
         "suspects run beside each other",
@@ -53,7 +133,7 @@ MUTANTS = (
     ),
     Mutant(
         "a compensation waits behind its trigger",
-        "libs/dockyard/messaging/retry_queue.py",
+        "libs/dockyard/messaging/event_queue.py",
         "if not obsolete:",
         "if True:",
         (
@@ -61,11 +141,11 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "an event does not age in the retry queue",
-        "libs/dockyard/messaging/retry_queue.py",
+        "an event does not age in the queue",
+        "libs/dockyard/messaging/event_queue.py",
         "remaining_seconds - job.age_seconds",
         "remaining_seconds",
-        (f"{FLOW_TESTS}::test_a_later_trigger_has_the_timeout_and_ages_in_the_retry_queue",),
+        (f"{FLOW_TESTS}::test_a_later_trigger_has_the_timeout_and_ages_in_the_queue",),
     ),
     Mutant(
         "a late trigger starts its step",

@@ -192,7 +192,10 @@ JOBS = (
     """,
     "CREATE INDEX jobs_by_key ON dockyard.jobs (kind, key, id)",
     "CREATE UNIQUE INDEX jobs_first_of_key ON dockyard.jobs (kind, key) WHERE due_at IS NOT NULL",
-    "CREATE INDEX jobs_to_claim ON dockyard.jobs (kind, due_at, id) WHERE due_at IS NOT NULL AND NOT parked",
+    """
+    CREATE INDEX jobs_to_claim ON dockyard.jobs (kind, (failing_since IS NOT NULL), due_at, id)
+     WHERE due_at IS NOT NULL AND NOT parked
+    """,
     "CREATE INDEX jobs_suspects ON dockyard.jobs (due_at) WHERE open_attempts >= 2",
     "CREATE INDEX jobs_by_schedule ON dockyard.jobs (scheduled_at, id)",
     # See `dockyard.jobs.suspects`.

@@ -1,23 +1,25 @@
-"""The retry queue and dead letter queue of a consumer group: jobs for the messages that it has failed to apply.
+"""A consumer group's queue of events, which is also its retry queue and its dead letter queue.
 
-A failed message is deferred together with all later messages that have the same subject (ordering key). A poison
-message, or one that waits for a lock, therefore blocks only its own subject. See docs/patterns/README.md.
+Each event is a job whose key is the event's subject (ordering key). So every replica applies events, those of one
+subject run in order, and a poison event blocks only its own subject. The job is deleted in the handler's transaction,
+so the event takes effect once. See docs/patterns/outbox.md.
 
 There is one exception to that order: an event may replace a queued event that it makes obsolete. A choreography needs
 this, so that a compensation does not wait behind the trigger of the step that keeps failing.
 """
 
+import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from sqlalchemy import text
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.batch_sql import text_arrays
+from dockyard.db.batch_sql import boolean_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.handlers.executor import Executor
 from dockyard.jobs.queue import MAX_FAILURES, JobKind, JobQueue
@@ -39,34 +41,62 @@ from dockyard.telemetry.logs import get_logger
 
 RETRY = RetryPolicy(MAX_FAILURES, first_delay_seconds=0.1, max_delay_seconds=5.0)
 MAX_GROUP_SIZE = 100
+# A replica claims this many events for each connection, so that no connection waits for the next claim.
+CLAIMS_PER_CONNECTION = 2
+# The consumer pauses while this many events wait for their first attempt. The busiest key has a limit of its own, so
+# that one slow key does not at once hold back all the others.
+MAX_WAITING_EVENTS = 1000
+MAX_WAITING_EVENTS_OF_KEY = 10_000
 KIND_PREFIX = "event:"
 _ATTRIBUTES = ("id", "type", "source", "time", "stream", "number")
 
 # Applies the deliveries in a unit of work, and writes what it has buffered. The caller commits.
 MessageHandler = Callable[[UnitOfWork, Sequence[DeliveredEvent]], Awaitable[None]]
 
+# Counts the events of the keys whose first event has not failed: those of all such keys, and those of the busiest.
+# The condition on `failing_since` has the form of the index.
+COUNT_WAITING = text(
+    f"""
+    SELECT coalesce(sum(events), 0)::bigint, coalesce(max(events), 0)
+      FROM (SELECT key FROM dockyard.jobs
+             WHERE kind = :kind AND (failing_since IS NOT NULL) IS FALSE AND due_at IS NOT NULL AND NOT parked
+             LIMIT {MAX_WAITING_EVENTS + 1}) AS healthy,
+           LATERAL (SELECT count(*) AS events
+                      FROM (SELECT FROM dockyard.jobs WHERE (kind, key) = (:kind, healthy.key)
+                             LIMIT {MAX_WAITING_EVENTS_OF_KEY}) AS of_key) AS counted
+    """  # noqa: S608  # Only constants are interpolated.
+)
 LOCK_QUEUED = text(
     "SELECT FROM dockyard.jobs WHERE kind = :kind AND key = ANY(:keys) ORDER BY id FOR UPDATE"
 ).bindparams(*text_arrays("keys"))
 DELETE_REPLACED = text(
     """
-    DELETE FROM dockyard.jobs
-     WHERE kind = :kind AND key = ANY(:keys) AND (key, attributes->>'type') IN (SELECT * FROM unnest(:keys, :types))
-    RETURNING id, key, attributes->>'type' AS type, error
+    DELETE FROM dockyard.jobs USING unnest(:keys, :types, :only_if_failed) AS obsolete (subject, type, only_if_failed)
+     WHERE kind = :kind AND key = ANY(:keys) AND (key, attributes->>'type') = (subject, type)
+       AND (error <> '' OR NOT only_if_failed)
+    RETURNING id, key, type, error
     """
-).bindparams(*text_arrays("keys", "types"))
+).bindparams(*text_arrays("keys", "types"), *boolean_arrays("only_if_failed"))
 
 log = get_logger(__name__)
 
 
-class RetryQueue:
-    """One consumer group's failed messages, which are retried in the background or, as dead letters, await an operator.
+class ObsoleteEvents(NamedTuple):
+    """The queued events of one subject and type, which a new event replaces, perhaps only if they have failed."""
+
+    subject: str
+    type: str
+    only_if_failed: bool
+
+
+class EventQueue:
+    """The events that one consumer group has read and not yet applied.
 
     Args:
         context: The running service. Create the queue at startup.
         group: The consumer group.
         apply: The group's handler.
-        is_grouped: If true, the messages that are due together first share a transaction. Many may need the same row,
+        is_grouped: If true, the events that are due together first share a transaction. Many may need the same row,
             and if each waited for the lock separately their requests could time out.
     """
 
@@ -77,38 +107,52 @@ class RetryQueue:
         self._apply = apply
         self._jobs = context.get(JobQueue)
         executor = Executor(
-            context, f"{group} (retry)", self._redeliver, group_commit=is_grouped, is_job=True
+            context, f"{group} (event)", self._apply_jobs, group_commit=is_grouped, is_job=True
         )
 
         async def run(job: Job) -> None:
             with process_spans(group, [from_job(job)]) as (delivery,):
                 await executor.submit((job, delivery), key=job.id)
 
-        kind = JobKind(self.kind, run, f"deferred messages of {group}", RETRY)
-        if is_grouped:
-            kind = replace(kind, max_concurrency=MAX_GROUP_SIZE)
+        slots = MAX_GROUP_SIZE if is_grouped else CLAIMS_PER_CONNECTION * executor.max_concurrency
+        kind = JobKind(
+            self.kind,
+            run,
+            f"queued events of {group}",
+            RETRY,
+            is_released_at_stop=True,
+            max_concurrency=slots,
+        )
         self._jobs.declare(kind)
 
     def wake(self) -> None:
-        """Retry the messages that a transaction has just added."""
+        """Run the events that a transaction has just added."""
         self._jobs.wake()
+
+    async def count_room(self, connection: Connection) -> int:
+        """Return how many more events may be added. Failed events, and those behind them, take no room."""
+        (counts,) = await connection.execute(COUNT_WAITING, {"kind": self.kind})
+        of_all_keys, of_busiest_key = map(int, counts)
+
+        of_other_keys = of_all_keys - of_busiest_key
+        return min(MAX_WAITING_EVENTS - of_other_keys, MAX_WAITING_EVENTS_OF_KEY - of_busiest_key)
 
     async def find_blocked_subjects(
         self, connection: Connection, subjects: Collection[str]
     ) -> set[str]:
-        """Return the ordering keys in `subjects` that are blocked by a message awaiting retry or by a dead letter."""
+        """Return the ordering keys in `subjects` that have a queued event or a dead letter."""
         return await find_used_keys(connection, self.kind, subjects)
 
     async def add(
         self,
         connection: Connection,
         deliveries: Sequence[DeliveredEvent],
-        error: str,
+        error: str = "",
         *,
         dead_lettered: bool = False,
         interruptions: int = 0,
     ) -> None:
-        """Append received messages with the error that stopped them, optionally as dead letters."""
+        """Append received events, with the error that stopped them if there was one, optionally as dead letters."""
         jobs = list(map(to_job, deliveries))
         await append_jobs(
             connection, self.kind, jobs, error, parked=dead_lettered, interruptions=interruptions
@@ -116,25 +160,28 @@ class RetryQueue:
 
     @asynccontextmanager
     async def replacing(
-        self, unit: UnitOfWork, obsolete: Sequence[tuple[str, str]]
+        self, unit: UnitOfWork, obsolete: Sequence[ObsoleteEvents]
     ) -> AsyncIterator[None]:
-        """Delete the queued messages and dead letters with the given subjects and types, after a block that adds more.
+        """Delete obsolete events, even if they are dead letters, after a block that adds their replacements.
 
-        If a deleted message is being retried at that moment, its transaction is rolled back.
+        If a deleted event is being applied at that moment, its transaction is rolled back.
         """
         if not obsolete:
             yield
             return
 
-        keys = [subject for subject, _ in obsolete]
-        types = [event_type for _, event_type in obsolete]
+        keys = [events.subject for events in obsolete]
         # A job that finishes locks its row and then its key. The block locks the keys, so lock the rows first.
         await unit.connection.execute(LOCK_QUEUED, {"kind": self.kind, "keys": keys})
         yield
 
-        replaced = await unit.connection.execute(
-            DELETE_REPLACED, {"kind": self.kind, "keys": keys, "types": types}
-        )
+        values = {
+            "kind": self.kind,
+            "keys": keys,
+            "types": [events.type for events in obsolete],
+            "only_if_failed": [events.only_if_failed for events in obsolete],
+        }
+        replaced = await unit.connection.execute(DELETE_REPLACED, values)
         await promote_successors(unit.connection, self.kind, keys)
 
         for job in replaced:
@@ -146,9 +193,10 @@ class RetryQueue:
                 "error": job.error,
             }
             message = "consumer replaced a queued event of a failed flow"
-            unit.after_commit(partial(log.warning, message, extra=extra))
+            level = logging.WARNING if job.error else logging.INFO
+            unit.after_commit(partial(log.log, level, message, extra=extra))
 
-    async def _redeliver(
+    async def _apply_jobs(
         self, unit: UnitOfWork, messages: Sequence[tuple[Job, DeliveredEvent]]
     ) -> list[None]:
         jobs = [job for job, _ in messages]
