@@ -46,7 +46,7 @@ LONG_TIMEOUT_SECONDS = 30.0
 COMPUTING_SECONDS = 1.25 * IDLE_TIMEOUT_SECONDS
 # Of a job, and here also of a saga's step.
 MAX_ATTEMPTS = 5
-# Enough to use up the attempts, if these runs were counted. An event's first run comes before its job.
+# Enough to use up the attempts, if these runs were counted. A batch's first run comes before its jobs.
 OUTAGE_RUNS = MAX_ATTEMPTS + 1
 # More than the repeats of one attempt.
 CONTENTION_RUNS = 25

@@ -1,19 +1,21 @@
 """The checker, which compares the effects of the plain system with what its clients were told."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import dropwhile
 from typing import NamedTuple
 
-from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of
+from tests.once_only.shapes import ACTIONS, BEHAVIOUR_SHAPES, ITEMS, Kind, Order, Shape, kind_of
 
 PHASES = {"do", "undo", "try", "confirm", "cancel"}
 FLOW_EFFECTS = {"do", "on_abort", "undo", "on_failure", "on_success"}
 ANNOUNCEMENT_EFFECTS = {"command", "timer", "subscriber", "projection", *FLOW_EFFECTS}
 # Why a saga may compensate. Any other code is that of a bug.
 FAILURE_CODES = {"as-ordered", "aborted", "hold-expired", "unavailable", "in-doubt"}
+# The steps of the saga `chain` and of the choreography `chained`.
+CHAIN_SHAPE = BEHAVIOUR_SHAPES["chain"]
 
 
 class Effect(NamedTuple):
@@ -23,6 +25,21 @@ class Effect(NamedTuple):
     id: str
     step: str
     what: str
+
+
+class AppliedEntry(NamedTuple):
+    """A row that the subscriber of numbered events has appended.
+
+    `predecessors` is how many rows of the key the handler could see. `position` comes from a sequence, so an attempt
+    that was rolled back leaves a gap.
+    """
+
+    position: int
+    key: str
+    number: int
+    pid: int
+    is_batch: bool
+    predecessors: int
 
 
 class StoredSaga(NamedTuple):
@@ -104,6 +121,59 @@ def find_violations(history: History) -> Iterator[str]:
                 *_check_hooks(saga, step, of_step),
             ]
         yield from (f"{saga.id}: {problem}; {shape}, {receipt}" for problem in problems)
+
+
+def check_entries(published: Mapping[str, int], entries: Sequence[AppliedEntry]) -> Iterator[str]:
+    """Yield a message for each key whose events did not take effect once, each after the commit of the one before."""
+    for key, count in published.items():
+        own = sorted(entry for entry in entries if entry.key == key)
+        applied = Counter(entry.number for entry in own)
+        expected = Counter(range(1, count + 1))
+
+        if missing := expected - applied:
+            yield f"{key}: the events {sorted(missing)} never took effect"
+        if surplus := applied - expected:
+            yield f"{key}: the events {sorted(surplus)} took effect too often"
+
+        misplaced = [entry for entry in own if entry.predecessors != entry.number - 1]
+        if misplaced:
+            yield f"{key}: {len(misplaced)} events took effect out of order, first {misplaced[0]}"
+
+
+def check_flows(
+    ordered: Mapping[str, str], outcomes: Mapping[str, str], effects: Sequence[Effect]
+) -> Iterator[str]:
+    """Yield a message for each flow of `chained` that lacks its ordered outcome, or is neither all nor nothing."""
+    for flow_id, outcome in ordered.items():
+        if outcomes.get(flow_id) != outcome:
+            yield f"{flow_id}: the flow is {outcomes.get(flow_id)}, and not {outcome}"
+
+        found = name_chain_effects(flow_id, effects)
+        if found != expect_chain_effects(outcome, found):
+            yield f"{flow_id}: neither all nor nothing: {outcome} with {found}"
+
+
+def name_chain_effects(subject: str, effects: Iterable[Effect]) -> list[str]:
+    """Return the steps, compensations and `on_failure` of one saga or flow, as in `do charge`."""
+    return [
+        effect.what if effect.what == "on_failure" else f"{effect.what} {effect.step}"
+        for effect in effects
+        if effect.id == subject and effect.what in {"do", "undo", "on_failure"}
+    ]
+
+
+def expect_chain_effects(outcome: str, found: Sequence[str]) -> list[str]:
+    """Return all steps for a completed chain. Otherwise return as many as it has run, and their compensations."""
+    if outcome == "completed":
+        return [f"do {step}" for step in CHAIN_SHAPE.steps]
+
+    count = sum(name.startswith("do ") for name in found)
+    done = CHAIN_SHAPE.steps_before[:count]
+    return [
+        *(f"do {step}" for step in done),
+        *(f"undo {step}" for step in reversed(done)),
+        "on_failure",
+    ]
 
 
 def _check_outcome(receipt: Receipt, saga: StoredSaga, effects: Sequence[Effect]) -> Iterator[str]:

@@ -8,10 +8,8 @@ from typing import NamedTuple
 
 from tests.once_only.behaviours import MAX_ATTEMPTS, Expectation
 from tests.once_only.cases import PLACES, Case, End, list_cases
-from tests.once_only.checker import Effect
-from tests.once_only.shapes import BEHAVIOUR_SHAPES
+from tests.once_only.checker import Effect, expect_chain_effects, name_chain_effects
 
-SHAPE = BEHAVIOUR_SHAPES["chain"]
 AWAITS_OPERATOR = "awaits an operator"
 # Regular expressions for the sagas' cases that may differ although only one side reaches a limit, with the reasons.
 DIFFERENCES = {
@@ -84,11 +82,7 @@ def check_pair(
 
 
 def _find_outcome(case: Case, effects: Iterable[Effect], failure_code: str) -> Outcome:
-    names = [
-        effect.what if effect.what == "on_failure" else f"{effect.what} {effect.step}"
-        for effect in effects
-        if effect.id == case.subject and effect.what in {"do", "undo", "on_failure"}
-    ]
+    names = name_chain_effects(case.subject, effects)
 
     if case.end is None:
         return Outcome("unfinished", failure_code, names)
@@ -99,16 +93,7 @@ def _find_outcome(case: Case, effects: Iterable[Effect], failure_code: str) -> O
 
 def _is_all_or_nothing(outcome: Outcome) -> bool:
     """Return whether all steps ran, or the first few ran and were compensated in reverse order."""
-    if outcome.state == "completed":
-        return outcome.effects == [f"do {step}" for step in SHAPE.steps]
-
-    count = sum(effect.startswith("do ") for effect in outcome.effects)
-    done = SHAPE.steps_before[:count]
-    expected = [
-        *(f"do {step}" for step in done),
-        *(f"undo {step}" for step in reversed(done)),
-        "on_failure",
-    ]
+    expected = expect_chain_effects(outcome.state, outcome.effects)
 
     if (
         outcome.state == AWAITS_OPERATOR

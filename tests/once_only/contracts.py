@@ -26,14 +26,19 @@ from tests.once_only.behaviours import IS_DIRECTED, behave
 
 SEED_ENV, FAILPOINT_PORT_ENV = "PLAIN_SEED", "PLAIN_FAILPOINT_PORT"
 GROUP_COMMIT_ENV = "PLAIN_GROUP_COMMIT"
+STREAMING_ENV = "PLAIN_STREAMING"
+IS_STREAMING = STREAMING_ENV in os.environ
 GROUP_COMMIT = bool(os.environ.get(GROUP_COMMIT_ENV))
 # With behaviours, a step waits for longer than its handler may run, as it does by default.
 CALL_TIMEOUT_SECONDS = 5.0 if IS_DIRECTED else 1.5
 LOSE_RESPONSE = b"L"
 CLOSED = "the gate is closed"
 PACKING_SECONDS = 0.25
-# Only the behaviours need them. The process that grants a service its topics gets none of the test's variables.
-HAS_ALL_TOPICS = IS_DIRECTED or SEED_ENV not in os.environ
+# How long the subscriber of `ENTRIES` takes, for one event or for one batch.
+ENTRY_SECONDS = 0.1
+# Only the directed and the streaming system need them. The process that grants a service its topics gets none of the
+# test's variables.
+HAS_ALL_TOPICS = IS_DIRECTED or IS_STREAMING or SEED_ENV not in os.environ
 
 INSERT_EFFECT = text("INSERT INTO effects (id, step, what) VALUES (:id, :step, :what)")
 
@@ -69,6 +74,19 @@ class Stored(Payload):
     name: str
 
 
+class Burst(BaseModel):
+    """A request to publish the next entries of a key."""
+
+    key: str
+    count: int
+
+
+class Entry(BaseModel):
+    """An event whose number is its place among the events of its key, from 1."""
+
+    number: int
+
+
 STORE, CHARGE, REVIEW = (
     Action("depot", name, request=Work, result=Work) for name in ("store", "charge", "review")
 )
@@ -76,6 +94,7 @@ NOTICES, BATCHES, DELIVERIES = (
     Topic(name, events=[Work], publishers=["desk"], subscribers=["depot"])
     for name in ("notices", "batches", "deliveries")
 )
+ENTRIES = Topic("entries", events=[Entry], publishers=["desk"], subscribers=["depot"])
 DISPATCH = Action("depot", "dispatch", request=Stored)
 # The second step is always unavailable, so the deadline aborts each of these flows.
 STALLING = Choreography(

@@ -83,10 +83,6 @@ SELECT_FAILURE_CODES = """
     SELECT saga_id, entry->>'code' FROM dockyard.saga_log WHERE entry->>'type' = 'UndoDecided'
      UNION ALL SELECT transaction_id, failure_code FROM dockyard.tracked_choreographies
 """
-SELECT_FLOWS = """
-    SELECT transaction_id, coalesce(nullif(outcome, ''), status)
-      FROM dockyard.tracked_choreographies ORDER BY started_at
-"""
 
 
 class DirectedSystem(PlainSystem):
@@ -145,10 +141,6 @@ class DirectedSystem(PlainSystem):
         flow_id = self._ids.new("flow")
         await self._post(next(self._desks), f"/begin/{kind}", {"name": flow_id})
         return flow_id
-
-    async def read_flows(self) -> dict[str, str]:
-        """Return the outcome of each flow, or else its status, oldest first."""
-        return dict(await self._fetch(SELECT_FLOWS))
 
     async def read_failure_codes(self) -> dict[str, str]:
         return dict(await self._fetch(SELECT_FAILURE_CODES))

@@ -93,6 +93,10 @@ SELECT_UNFINISHED = """
      UNION ALL SELECT concat_ws(' ', kind, key, error) FROM dockyard.jobs
                 WHERE kind <> 'sweep:holds' AND (kind NOT LIKE 'schedule:%' OR scheduled_at <= now())
 """
+SELECT_FLOWS = """
+    SELECT transaction_id, coalesce(nullif(outcome, ''), status)
+      FROM dockyard.tracked_choreographies ORDER BY started_at
+"""
 MAKE_SCHEDULE_DUE = """
     UPDATE dockyard.jobs SET scheduled_at = now(), due_at = now() WHERE kind LIKE 'schedule:%' AND scheduled_at > now()
 """
@@ -165,6 +169,7 @@ class PlainSystem:
 
     platform: LocalPlatform
     settings: Mapping[str, object] = SHORTER_TIMES
+    replica_counts: Mapping[str, int] = {"desk": 2, "depot": 2}
 
     def __init__(self, stack: AsyncExitStack, seed: str, *, group_commit: bool) -> None:
         self.shapes = list_shapes(seed)
@@ -199,7 +204,7 @@ class PlainSystem:
         }
         options = PlatformOptions(
             system=replace(DESCRIPTION, services=services),
-            replicas=dict.fromkeys(services, 2),
+            replicas=dict(self.replica_counts),
             environ={
                 name: service.to_environ(self.settings) | self._variables
                 for name, service in services.items()
@@ -306,10 +311,12 @@ class PlainSystem:
         )
 
     @asynccontextmanager
-    async def working(self) -> AsyncIterator[asyncio.TaskGroup]:
+    async def working(
+        self, timeout_seconds: float = WORK_TIMEOUT_SECONDS
+    ) -> AsyncIterator[asyncio.TaskGroup]:
         """Yield a group for clients and faults. Fail unless they and all of the system's work end in time."""
         try:
-            async with asyncio.timeout(WORK_TIMEOUT_SECONDS):
+            async with asyncio.timeout(timeout_seconds):
                 async with asyncio.TaskGroup() as group:
                     yield group
                 await self.settle()
@@ -332,6 +339,10 @@ class PlainSystem:
         """Return the effects in both services and in the outside API, oldest first."""
         appended = [Effect(*row) for row in await self._fetch("TABLE all_effects")]
         return sorted([*appended, *self.outside.journal.values()])
+
+    async def read_flows(self) -> dict[str, str]:
+        """Return the outcome of each flow, or else its status, oldest first."""
+        return dict(await self._fetch(SELECT_FLOWS))
 
     async def find_new_violations(self) -> list[str]:
         """Check the whole history, because a replica may damage an earlier order."""
@@ -391,17 +402,27 @@ async def run_plain_system(
         system = PlainSystem(stack, seed, group_commit=group_commit)
         if has_failpoints:
             await system.listen_for_failpoints()
-        await system.start(start_platform)
-        try:
+        async with run_and_check(system, start_platform):
             yield system
-            report = await audit(system.platform.database_urls, settle_seconds=WORK_TIMEOUT_SECONDS)
-            assert [
-                *report.violations,
-                *report.warnings,
-                *report.in_flight,
-                *await system.find_new_violations(),
-            ] == []
-        finally:
-            await asyncio.to_thread(
-                system.platform.down
-            )  # The replicas need this event loop until they have stopped.
+
+
+@asynccontextmanager
+async def run_and_check(
+    system: PlainSystem, start_platform: PlatformFactory
+) -> AsyncIterator[None]:
+    """Run a system during the block, and then fail if the audit or the checker finds anything."""
+    await system.start(start_platform)
+    try:
+        yield
+        report = await audit(system.platform.database_urls, settle_seconds=WORK_TIMEOUT_SECONDS)
+        problems = [
+            *report.violations,
+            *report.warnings,
+            *report.in_flight,
+            *await system.find_new_violations(),
+        ]
+        assert not problems, "\n".join(map(str, problems))
+    finally:
+        await asyncio.to_thread(
+            system.platform.down
+        )  # The replicas need this event loop until they have stopped.

@@ -1,8 +1,11 @@
 """The participant of the plain system: actions, their hooks, choreographed steps and subscribers."""
 
+import os
 from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
+
+from sqlalchemy import text
 
 from dockyard import ExternalCall, PendingError, Service, Transaction, UnavailableError
 from dockyard.choreography import ChoreographyStep
@@ -14,12 +17,18 @@ from tests.once_only.contracts import (
     CALL_TIMEOUT_SECONDS,
     GROUP_COMMIT,
     STORE,
+    Entry,
     Work,
     accept,
     append,
     call_outside,
 )
 from tests.support.waiting import work_for
+
+INSERT_ENTRY = text("""
+    INSERT INTO entries (key, number, pid, is_batch, predecessors)
+    VALUES (:key, :number, :pid, :is_batch, (SELECT count(*) FROM entries WHERE key = :key))
+""")
 
 failpoints.observe(contracts.report_failpoint)
 service = Service("depot")
@@ -168,6 +177,19 @@ async def unpack(tx: Transaction, result: None) -> None:
     await append(tx, "undo")
 
 
+async def enter_batch(batch: Sequence[tuple[Transaction, Entry]]) -> None:
+    """Append the rows before the slow work, so that a fault finds a transaction that has written."""
+    for tx, entry in batch:
+        row = {"key": tx.id, "number": entry.number, "pid": os.getpid(), "is_batch": GROUP_COMMIT}
+        await tx.session.execute(INSERT_ENTRY, row)
+
+    await work_for(contracts.ENTRY_SECONDS)
+
+
+async def enter(tx: Transaction, entry: Entry) -> None:
+    await enter_batch([(tx, entry)])
+
+
 if contracts.HAS_ALL_TOPICS:
     for action in (contracts.FIRST, contracts.MIDDLE, contracts.LAST):
         service.action(action, group_commit=GROUP_COMMIT)(put_away).compensate(appending("undo"))
@@ -177,3 +199,8 @@ if contracts.HAS_ALL_TOPICS:
 
     service.subscribe_batch(contracts.BATCHES, Work)(handle_batch)
     service.subscribe_external(contracts.DELIVERIES, Work, name="outside")(deliver)
+
+    if GROUP_COMMIT:
+        service.subscribe_batch(contracts.ENTRIES, Entry)(enter_batch)
+    else:
+        service.subscribe(contracts.ENTRIES, Entry)(enter)

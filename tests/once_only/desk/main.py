@@ -38,6 +38,12 @@ from tests.once_only.contracts import (
 from tests.once_only.shapes import ACTIONS, ITEMS, Kind, Order, Shape, kind_of, list_shapes
 
 HAS_RUN = text("SELECT true FROM effects WHERE id = :id AND step = :step")
+# The row stays locked until the commit, so the numbers of a key are in the order of the commits.
+TAKE_NUMBERS = text("""
+    INSERT INTO entry_counts VALUES (:key, :count)
+        ON CONFLICT (key) DO UPDATE SET count = entry_counts.count + excluded.count
+    RETURNING count
+""")
 MOMENT = timedelta(seconds=0.2)
 QUICK_RETRY = RetryPolicy(MAX_ATTEMPTS, first_delay_seconds=0.1, max_delay_seconds=1.0)
 RETRIES: dict[str, Any] = (
@@ -271,7 +277,7 @@ async def post_cancellation(saga_id: str, shape: str) -> None:
 
 
 async def begin(tx: Transaction, work: Work) -> None:
-    """Begin one kind of background work, for a case of a behaviour."""
+    """Begin one kind of background work."""
     await append(tx, "command", work, subject=work.name)
 
     match work.details["kind"]:
@@ -290,6 +296,13 @@ async def begin(tx: Transaction, work: Work) -> None:
             announcement.record(contracts.Announced())
         case topic if topic in TOPICS:
             tx.publish(TOPICS[topic], work, key=work.name)
+
+
+async def publish_burst(tx: Transaction, burst: contracts.Burst) -> None:
+    last = await tx.session.scalar(TAKE_NUMBERS, burst.model_dump())
+
+    for number in range(last - burst.count + 1, last + 1):
+        tx.publish(contracts.ENTRIES, contracts.Entry(number=number), key=burst.key)
 
 
 def declare_schedule(behaviour: str) -> None:
@@ -311,12 +324,22 @@ if contracts.HAS_ALL_TOPICS:
     chained.on_failure(on_failure)
     hurried = service.track(contracts.HURRIED, timeout_seconds=3)
 
-    service.publishes(contracts.BATCHES, contracts.DELIVERIES)
+    service.publishes(contracts.BATCHES, contracts.DELIVERIES, contracts.ENTRIES)
 
 if IS_DIRECTED:
-    begin_command = service.command(group_commit=GROUP_COMMIT)(begin)
     for behaviour_name in BEHAVIOURS:
         declare_schedule(behaviour_name)
+
+if contracts.IS_STREAMING:
+    burst_command = service.command()(publish_burst)
+
+    @routes.post("/bursts")
+    async def post_burst(burst: contracts.Burst, key: IdempotencyKey) -> None:
+        await burst_command(burst, key=key)
+
+
+if IS_DIRECTED or contracts.IS_STREAMING:
+    begin_command = service.command(group_commit=GROUP_COMMIT)(begin)
 
     @routes.post("/begin/{kind}")
     async def post_work(kind: str, work: Work, key: IdempotencyKey) -> None:
