@@ -1,7 +1,7 @@
 """Tests that every failure and overload drill passes, in a short run that includes its unprotected control run.
 
 Each drill saturates the machine for minutes, so the stage `drills` runs this file and CI does not. The same holds
-for the whole tour and the goodput benchmark.
+for the whole tour, and for the benchmarks of goodput and of subscribers.
 """
 
 import json
@@ -93,3 +93,20 @@ def test_the_goodput_benchmark_measures_every_level_and_saves_a_chart(tmp_path: 
     assert [level["load_factor"] for level in report["with_limit"]] == [4, 5]
     assert [level["load_factor"] for level in report["without_limit"]] == [4, 5]
     assert all(any(level["goodput_by_second"]) for level in report["with_limit"])
+
+
+def test_the_subscriber_benchmark_measures_every_handler_with_one_to_three_replicas() -> None:
+    """Run a short form of the command in docs/explanation/performance.md."""
+    arguments = [sys.executable, "-m", "lab.benchmarks.subscribers", "--rounds", "1", "--json"]
+
+    result = subprocess.run(
+        arguments, capture_output=True, text=True, timeout=DRILL_TIMEOUT_SECONDS, check=False
+    )
+
+    print(result.stderr, result.stdout)
+    assert result.returncode == 0, result.stderr
+
+    measurements = json.loads(result.stdout)["measurements"]
+    assert [item["topic"] for item in measurements] == 3 * ["slow"] + 3 * ["fast"] + 3 * ["batch"]
+    assert [item["replicas"] for item in measurements] == 3 * [1, 2, 3]
+    assert all(item["is_once_and_in_order"] for item in measurements)
