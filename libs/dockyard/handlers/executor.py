@@ -94,6 +94,7 @@ class Executor(Generic[ItemT, OutcomeT]):
 
     Attributes:
         max_concurrency: How many first attempts can run at once. It follows the size of the pool.
+        max_concurrent_retries: How many failed jobs to submit at once, so that a connection is left if they all hang.
     """
 
     def __init__(
@@ -115,6 +116,7 @@ class Executor(Generic[ItemT, OutcomeT]):
 
         self._limits = ConnectionLimits(context, is_job=is_job)
         self.max_concurrency = self._limits.max_first_attempts
+        self.max_concurrent_retries = max(1, self.max_concurrency - 1)
         self._key_locks = KeyedLocks()
         self._row_queues = KeyedLocks()
         self._groups = GroupCommit(context, name, body, linger) if group_commit else None

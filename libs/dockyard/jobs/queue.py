@@ -4,8 +4,8 @@ A claim moves a job's due time to the end of a lease, and counts the attempt as 
 is not forgotten: a job with two interrupted attempts is a suspect (see `dockyard.jobs.suspects`).
 Later claims renew the leases of the jobs that are still running.
 
-While both are due, first attempts and retries share a kind's slots equally. So any number of failing jobs cannot delay
-the healthy ones for long, and a backlog of healthy jobs cannot starve the retries.
+First attempts and retries are claimed in turns, and a kind can limit its retries. So failing jobs cannot take all of
+its connections, even if they hang, and a backlog of healthy jobs cannot starve the retries.
 """
 
 import asyncio
@@ -100,8 +100,8 @@ _IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
 CLAIM = text(
     f"""
     WITH wanted AS (
-        SELECT * FROM unnest(:kinds, :slots, :leases, :first_attempts, :retries)
-                      AS wanted (kind, slots, lease_seconds, first_attempts, retries)
+        SELECT * FROM unnest(:kinds, :slots, :retry_slots, :leases, :first_attempts, :retries)
+                      AS wanted (kind, slots, retry_slots, lease_seconds, first_attempts, retries)
     ), first_level AS (
         SELECT {FIRST_LEVEL_SQL} FROM dockyard.jobs WHERE {_IS_SUSPECT}
     ), due_suspect AS MATERIALIZED (
@@ -116,11 +116,12 @@ CLAIM = text(
     ), ordinary AS MATERIALIZED (
         SELECT id, open_attempts AS level FROM wanted, LATERAL (
             SELECT id, open_attempts
-              FROM (VALUES (false, first_attempts), (true, retries)) AS lane (is_retry, running), LATERAL (
+              FROM (VALUES (false, first_attempts, slots), (true, retries, least(slots, retry_slots)))
+                   AS lane (is_retry, running, lane_slots), LATERAL (
                    SELECT id, open_attempts, due_at FROM dockyard.jobs
                     WHERE kind = wanted.kind AND (failing_since IS NOT NULL) = is_retry
                       AND {_IS_DUE} AND NOT {_IS_SUSPECT}
-                    ORDER BY due_at, id LIMIT slots FOR UPDATE SKIP LOCKED) AS oldest
+                    ORDER BY due_at, id LIMIT lane_slots FOR UPDATE SKIP LOCKED) AS oldest
              ORDER BY running + row_number() OVER (PARTITION BY is_retry ORDER BY due_at, id), due_at, id
              LIMIT slots - (SELECT count(*) FROM suspect WHERE kind = wanted.kind)) AS due
     ), running AS MATERIALIZED (
@@ -144,7 +145,7 @@ CLAIM = text(
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("kinds"),
-    *integer_arrays("slots", "first_attempts", "retries"),
+    *integer_arrays("slots", "retry_slots", "first_attempts", "retries"),
     *double_arrays("leases"),
     *bigint_arrays("excluded"),
     *IDENTITY_PARAMETERS,
@@ -230,6 +231,7 @@ class JobKind:
         is_released_at_stop: True if an orderly stop ends the leases at once. Leave it False for a kind that makes
             calls, which may still be in flight.
         max_concurrency: How many jobs of the kind one replica claims at a time.
+        max_concurrent_retries: How many of those may be jobs that have failed before. Defaults to all.
         park_after_seconds: A job is not parked for its failures before it has been failing this long.
         ensure_job: For a recurring kind, adds its job if that is missing. It is called at startup and every minute.
     """
@@ -242,6 +244,7 @@ class JobKind:
     lease_seconds: float = 8.0
     is_released_at_stop: bool = False
     max_concurrency: int = 6
+    max_concurrent_retries: int | None = None
     park_after_seconds: float = 0.0
     ensure_job: Callable[[], Awaitable[object]] | None = None
 
@@ -256,6 +259,10 @@ class _KindState:
     recovered_at: float = -math.inf
     # The jobs whose effect outside the database is done, and that are not deleted yet.
     done: list[Job] = field(default_factory=list)
+
+    def count_retry_slots(self, running_retries: int) -> int:
+        limit = self.kind.max_concurrent_retries or self.kind.max_concurrency
+        return max(limit - running_retries, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -374,6 +381,7 @@ class JobQueue:
             "first_attempts": [first_attempts[name] for name in names],
             "retries": [retries[name] for name in names],
             "slots": [max(state.kind.max_concurrency - state.busy_slots, 0) for state in states],
+            "retry_slots": [state.count_retry_slots(retries[state.kind.name]) for state in states],
             "leases": [
                 state.kind.lease_seconds + self._context.settings.breakpoint_seconds
                 for state in states

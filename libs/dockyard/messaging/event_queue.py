@@ -122,6 +122,7 @@ class EventQueue:
             RETRY,
             is_released_at_stop=True,
             max_concurrency=slots,
+            max_concurrent_retries=executor.max_concurrent_retries,
         )
         self._jobs.declare(kind)
 

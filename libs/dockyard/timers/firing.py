@@ -114,5 +114,13 @@ def declare_firing(
             await executor.submit(job, key=job.id)
         return None
 
-    job_kind = JobKind(kind, fire, "timers", RETRY, is_released_at_stop=True, ensure_job=ensure_job)
+    job_kind = JobKind(
+        kind,
+        fire,
+        "timers",
+        RETRY,
+        is_released_at_stop=True,
+        max_concurrent_retries=executor.max_concurrent_retries,
+        ensure_job=ensure_job,
+    )
     context.get(JobQueue).declare(job_kind)

@@ -48,6 +48,7 @@ class Books:
     def __init__(self, url: str, redis_url: str) -> None:
         self.url = url
         self.gate = asyncio.Event()
+        self.end_of_hang = asyncio.Event()  # For the keys that start with "hangs".
         self.failing: set[str] = set()
         self.begun: list[str] = []
         self._redis_url = redis_url
@@ -71,6 +72,7 @@ class Books:
                 yield running
             finally:
                 self.gate.set()
+                self.end_of_hang.set()
 
     async def wait_for(self, query: str, value: object) -> None:
         async def has_value() -> bool:
@@ -95,7 +97,7 @@ class Books:
         if tx.id in self.failing:
             raise UnavailableError("the ledger is closed")
 
-        await self.gate.wait()
+        await (self.end_of_hang if tx.id.startswith("hangs") else self.gate).wait()
         if event.wallet:
             await tx.session.execute(CREDIT, {"wallet": event.wallet})
         await tx.session.execute(APPEND, {"key": tx.id, "number": event.number})
@@ -250,6 +252,19 @@ async def test_a_backlog_leaves_slots_for_the_other_lane(
         await books.wait_for_entries(46)
 
     assert books.begun.index("last") < 25
+
+
+async def test_retries_that_hang_leave_a_connection_for_healthy_events(books: Books) -> None:
+    books.gate.set()
+    books.failing = {f"hangs {number}" for number in range(12)}
+    async with books.replica() as running:
+        await publish(running, books.failing)
+        await books.wait_for("SELECT count(failing_since) FROM dockyard.jobs", 12)
+        books.failing = set()
+        await books.wait_until_begun(len(books.begun) + 2)
+
+        await publish(running, range(20))
+        await books.wait_for_entries(20)
 
 
 @pytest.mark.parametrize("form", ["ordinary", "batch"])

@@ -90,7 +90,7 @@ MUTANTS = (
         "libs/dockyard/jobs/queue.py",
         "running + row_number() OVER (PARTITION BY is_retry ORDER BY due_at, id), due_at, id",
         "due_at, id",
-        (f"{EVENT_TESTS}::test_a_backlog_leaves_slots_for_the_other_lane[retries]",),
+        (f"{EVENT_TESTS}::test_a_backlog_leaves_slots_for_the_other_lane[first attempts]",),
     ),
     Mutant(
         "all queued events wait for a locked row",
@@ -121,6 +121,20 @@ MUTANTS = (
         "await self._queue.find_blocked_subjects(unit.connection, subjects)",
         "set()",
         (f"{EVENT_TESTS}::test_a_release_that_changes_the_form_keeps_the_order[ordinary-batch]",),
+    ),
+    Mutant(
+        "retries of queued events take all connections",
+        "libs/dockyard/handlers/executor.py",
+        "max(1, self.max_concurrency - 1)",
+        "2 * self.max_concurrency",
+        (f"{EVENT_TESTS}::test_retries_that_hang_leave_a_connection_for_healthy_events",),
+    ),
+    Mutant(
+        "a failure event replaces the queued events of the timeline",
+        "libs/dockyard/service/registry.py",
+        "replaces_only_failed=True",
+        "replaces_only_failed=False",
+        (f"{FLOW_TESTS}::test_a_compensation_replaces_no_healthy_event_of_the_timeline",),
     ),
     Mutant(
         "suspects run beside each other",
