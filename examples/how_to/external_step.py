@@ -29,7 +29,7 @@ issuer = service.http_client("issuer")
 opening = Saga("open-account", input=Application)
 
 
-@opening.external(http_client_only=True)
+@opening.external(service_clients_only=True)
 async def issue_card(call: ExternalCall, run: SagaRun[Application]) -> Card:
     body = {"holder_id": run.input.holder_id}
     headers = {"Idempotency-Key": call.idempotency_key}
@@ -45,7 +45,7 @@ async def close_card(call: ExternalCall, run: SagaRun[Application], card: Card) 
     response.raise_for_status()
 
 
-@opening.external(pivot=True, http_client_only=True)
+@opening.external(pivot=True, service_clients_only=True)
 async def activate_card(call: ExternalCall, run: SagaRun[Application]) -> None:
     card = run[issue_card]
     response = await issuer().put(f"/cards/{card.id}/activation", json={"limit": run.input.limit})

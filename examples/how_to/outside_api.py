@@ -31,7 +31,7 @@ service = Service("visas", settings=VisaSettings)
 consulate = service.http_client("consulate", auth=add_api_key, timeout=3)
 
 
-@service.external_action(APPLY_FOR_VISA, http_client_only=True)
+@service.external_action(APPLY_FOR_VISA, service_clients_only=True)
 async def apply(call: ExternalCall, request: VisaRequest) -> Visa:
     headers = {"Idempotency-Key": call.idempotency_key}
     response = await consulate().post("/visas", json=request.model_dump(), headers=headers)

@@ -29,7 +29,7 @@ service = Service("permits")
 ministry = service.http_client("ministry")
 
 
-@service.external_action(APPLY_FOR_PERMIT, http_client_only=True)
+@service.external_action(APPLY_FOR_PERMIT, service_clients_only=True)
 async def apply(call: ExternalCall, request: PermitRequest) -> Permit:
     body = {"passport": request.passport, "reference": call.transaction_id}
     headers = {"Idempotency-Key": call.idempotency_key}

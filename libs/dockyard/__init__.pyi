@@ -5,6 +5,7 @@ from .clock import Clock as Clock
 from .context.service_context import ServiceContext as ServiceContext
 from .errors import ConflictError as ConflictError
 from .errors import DockyardError as DockyardError
+from .errors import GrpcRefusalError as GrpcRefusalError
 from .errors import IdempotencyKeyReusedError as IdempotencyKeyReusedError
 from .errors import InDoubtError as InDoubtError
 from .errors import InvalidRequestError as InvalidRequestError

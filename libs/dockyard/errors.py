@@ -8,6 +8,7 @@
     ├── NotFoundError                    The resource does not exist. Do not retry.
     ├── ConflictError                    The current state forbids the request. Read the state again.
     │   └── RequestInProgressError       The same request is still being processed. Retry later.
+    ├── GrpcRefusalError                 Another server has refused a gRPC call. Catch it, or it counts as a bug.
     ├── IdempotencyKeyReusedError        The key was used for a different request. Use a new key.
     ├── RejectedError                    A final rejection. Do not retry; compensate earlier steps.
     │   └── TransactionExpiredError      Too old to run, but an earlier attempt may have run. Do not retry.
@@ -295,6 +296,17 @@ class PendingError(InDoubtError):
         super().__init__(message, **kwargs)
         self.timeout = timeout
         self.reference = reference
+
+
+class GrpcRefusalError(DockyardError):
+    """An error for a gRPC call that a healthy server has refused, with a status such as FAILED_PRECONDITION.
+
+    Its `code` names the status, as in `grpc-failed-precondition`, and its `__cause__` is the `grpc.aio.AioRpcError`.
+    The client does not retry the call, and the circuit breaker does not count it.
+
+    Catch it, and decide what the status means for your own caller. Like the error of httpx's `raise_for_status()`, it
+    otherwise counts as a bug: a route responds with 500, and a saga's step fails without being rejected.
+    """
 
 
 class StartupError(Exception):

@@ -323,7 +323,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
     peers: dict[str, str] = Field(
         default={},
         description="The services that this one calls, as a JSON object from name to the `host:port` of its"
-        " internal gRPC port, or to an HTTP URL.",
+        " internal gRPC port, to an HTTP URL, or to the `grpcs://` or `grpc://` URL of an outside gRPC server.",
     )
     peer_secrets: dict[
         str, Annotated[str, Field(pattern=rf"^{_PEER_SECRET}(,{_PEER_SECRET})*$")]

@@ -208,8 +208,9 @@ class System:
       other's address in `settings.peers`, because a participant asks its coordinator about expired holds. Listing a
       peer also permits this service to send it commands, which the peer refuses otherwise.
     - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
-    - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`. A topic or a
-      choreography cannot name them: exchange events with them through Kafka or webhooks.
+    - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`. A gRPC server has
+      `grpcs://` or `grpc://`. A topic or a choreography cannot name them: exchange events with them through Kafka or
+      webhooks.
     - `package`: The module that declares the service, such as `app.sagas`, or a package that
       declares it in `main.py`. Defaults to the service's name.
     - `embedded`: `true` if the service runs inside an application that you start yourself, on the port `port`.

@@ -33,7 +33,7 @@ LABELS = ActionLabels(
 
 
 @service.external_action(
-    CHARGE, labels=LABELS, group_commit=True, concurrent_attempts=True, http_client_only=True
+    CHARGE, labels=LABELS, group_commit=True, concurrent_attempts=True, service_clients_only=True
 )
 async def charge(call: ExternalCall, request: ChargeCard) -> Charged:
     with provider_span("charge", call):

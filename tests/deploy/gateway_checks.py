@@ -17,7 +17,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from prometheus_client.parser import text_string_to_metric_families
 
-from dockyard.grpc.stream_limits import MAX_STREAMS
+from dockyard.grpc.streams import MAX_STREAMS
 from dockyard.network.urls import GRPC_NO_PROXY
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.order.v1 import order_pb2, order_pb2_grpc

@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from dockyard_cli.deployment import find_changes, write_generated_files
+from dockyard_cli.deployment.model import Deployment
 from dockyard_cli.deployment.render import OVERLAYS, render_generated_files
 from dockyard_cli.remote_deployment import RemoteDeployment
 from dockyard_cli.system import SystemFileError
@@ -42,6 +43,25 @@ def generate(directory: Path, *options: str) -> tuple[int, Any]:
 
 def compose_services(directory: Path) -> dict[str, Any]:
     return dict(yaml.safe_load((directory / "docker-compose.yml").read_text())["services"])
+
+
+@pytest.mark.parametrize(
+    ("address", "port"),
+    [
+        ("grpc://bank.example:50051", 50051),
+        ("grpcs://bank.example:8443/", 8443),
+        ("grpcs://[2001:db8::1]", 443),
+        ("grpc://bank.example", 443),
+    ],
+)
+def test_the_network_policy_gets_the_port_of_an_outside_grpc_server(
+    tmp_path: Path, address: str, port: int
+) -> None:
+    system = write_system(tmp_path, f'{FIRST_SERVICES}external_peers = {{bank = "{address}"}}')
+
+    ports = {service.name: service.external_ports for service in Deployment.of(system).services}
+
+    assert ports == {"trips": [], "hotels": [port]}
 
 
 def test_check_reports_stale_files_until_they_are_generated(tmp_path: Path) -> None:

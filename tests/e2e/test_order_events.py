@@ -137,8 +137,10 @@ def test_streams_end_unfinished_at_shutdown_and_after_their_lifetime(
         ids = read_ids(response)
         assert next(ids) == next(updates) == 2
         shop.platform.restart("order-2", {"DOCKYARD_ORDER_WATCH_SECONDS": "0.5"})
-        # If the server had cut the streams off after its drain period, both would raise.
-        assert list(ids) == list(updates) == []
+        # If the server had cut the streams off after its drain period, the first would raise too.
+        assert list(ids) == []
+        with pytest.raises(grpc.RpcError, match="this replica is stopping"):
+            next(updates)
 
     with (
         open_events(shop, order_id, after="2") as response,

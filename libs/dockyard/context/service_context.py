@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+import grpc
 import httpx
 
 from dockyard.auth.grpc_guards import peer_metadata
@@ -15,7 +16,7 @@ from dockyard.context.inputs import copy_input
 from dockyard.context.safeguards import Safeguards
 from dockyard.db.database import Database
 from dockyard.errors import StartupError
-from dockyard.grpc.client import create_channel
+from dockyard.grpc.client import create_channel, create_outside_channel
 from dockyard.network.certificates import get_certificate_store
 from dockyard.process.background_tasks import BackgroundTask
 from dockyard.resilience.call_policy import MAX_CONCURRENT_CALLS
@@ -91,25 +92,25 @@ class ServiceContext:
             )
         return self.settings.peers[peer]
 
-    def grpc_client(self, peer: str) -> GrpcServiceClient:
-        """Return the shared gRPC client of a peer. Raises `StartupError` if the peer has no gRPC address."""
+    def grpc_client(
+        self,
+        peer: str,
+        *,
+        credentials: grpc.ChannelCredentials | None = None,
+        options: Sequence[tuple[str, Any]] = (),
+    ) -> GrpcServiceClient:
+        """Return a client like that of `Service.grpc_client`, whose arguments can depend on the settings.
+
+        Without credentials and options, every call returns the same client for a peer.
+
+        Raises:
+            StartupError: If the peer has no gRPC address, or the other arguments do not fit that address.
+        """
+        if credentials is not None or options:
+            return self._create_grpc_client(peer, credentials, options)
+
         if peer not in self._grpc_clients:
-            address = self.peer_address(peer)
-            if _is_http_url(address):
-                raise StartupError(
-                    f"the address of {peer} must be the host:port of its internal gRPC port, not an HTTP URL:"
-                    f" list it in the `peers` of {self.name} in dockyard.toml,"
-                    f" or correct DOCKYARD_{self.name.upper()}_PEERS"
-                )
-
-            certificates = get_certificate_store(self.settings.tls_directory)
-            channel = create_channel(address, certificates, timeouts=self.settings.timeouts)
-            self._lifecycle.exit_stack.push_async_callback(channel.close)
-
-            policy = self._safeguards.call_policy(peer, self.clock)
-            metadata = peer_metadata(self.settings, peer)
-            self._grpc_clients[peer] = GrpcServiceClient(peer, channel, policy, metadata, address)
-
+            self._grpc_clients[peer] = self._create_grpc_client(peer, None, ())
         return self._grpc_clients[peer]
 
     def http_client(
@@ -171,6 +172,41 @@ class ServiceContext:
         )
         self.on_drain(batcher.drain)
         return batcher.submit
+
+    def _create_grpc_client(
+        self,
+        peer: str,
+        credentials: grpc.ChannelCredentials | None,
+        options: Sequence[tuple[str, Any]],
+    ) -> GrpcServiceClient:
+        address = self.peer_address(peer)
+        is_outside = address.lower().startswith(("grpc://", "grpcs://"))
+
+        try:
+            if is_outside:
+                channel = create_outside_channel(address, credentials, options)
+            elif _is_http_url(address):
+                raise ValueError(
+                    "the address is an HTTP URL; list a service of this system in `peers`,"
+                    " or give an outside server as grpcs://HOST:PORT or grpc://HOST:PORT"
+                )
+            elif credentials is not None or options:
+                raise ValueError(
+                    "`credentials` and `options` need an address that starts with grpcs:// or grpc://"
+                )
+            else:
+                certificates = get_certificate_store(self.settings.tls_directory)
+                channel = create_channel(address, certificates, timeouts=self.settings.timeouts)
+        except ValueError as error:
+            raise StartupError(
+                f"the gRPC client of {peer} cannot be created: {error}; check the `peers` and `external_peers`"
+                f" of {self.name} in dockyard.toml, or DOCKYARD_{self.name.upper()}_PEERS"
+            ) from None
+        self._lifecycle.exit_stack.push_async_callback(channel.close)
+
+        policy = self._safeguards.call_policy(peer, self.clock)
+        metadata = () if is_outside else peer_metadata(self.settings, peer)
+        return GrpcServiceClient(peer, channel, policy, metadata, address, is_outside=is_outside)
 
 
 def _is_http_url(address: str) -> bool:

@@ -13,7 +13,8 @@ service.add_servicer("travel.v1.TripService", TripServicer, trips_pb2_grpc.add_T
 ```
 
 The server adds health checks, reflection, tracing and metrics. It validates string fields (see `dockyard.validation`),
-and converts a `DockyardError` to a `google.rpc.Status`. A service calls another through `Service.grpc_client`.
+and converts a `DockyardError` to a `google.rpc.Status`. All of this applies to streams too. A service calls another
+server through `Service.grpc_client`. See docs/reference/grpc.md.
 """
 
 import lazy_loader

@@ -1,5 +1,6 @@
 """Conversion between the platform's errors and gRPC's rich error model (`google.rpc.Status`)."""
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
@@ -13,6 +14,7 @@ from google.rpc import code_pb2, error_details_pb2, status_pb2
 from dockyard.errors import (
     ConflictError,
     DockyardError,
+    GrpcRefusalError,
     IdempotencyKeyReusedError,
     InDoubtError,
     InvalidRequestError,
@@ -37,6 +39,8 @@ MAX_ERROR_TEXT_BYTES = 500
 MAX_VIOLATIONS = 10
 
 STATUS_DETAILS_KEY = "grpc-status-details-bin"
+# The trailer that tells a client how many milliseconds to wait before a retry (gRPC proposal A6).
+RETRY_PUSHBACK_KEY = "grpc-retry-pushback-ms"
 
 
 class WireKind(NamedTuple):
@@ -64,32 +68,32 @@ WIRE_KINDS: Mapping[type[DockyardError], WireKind] = {
     OverloadedError: WireKind("overloaded", code_pb2.RESOURCE_EXHAUSTED),
     LockTimeoutError: WireKind("lock-timeout", code_pb2.UNAVAILABLE),
     InDoubtError: WireKind("in-doubt", code_pb2.DEADLINE_EXCEEDED),
+    GrpcRefusalError: WireKind("internal", code_pb2.INTERNAL),
     DockyardError: WireKind("internal", code_pb2.INTERNAL),
 }
 
 # The error class for each wire name. "internal" is left out: after a bug in the server, the outcome is in doubt.
 _ERROR_CLASSES: Mapping[str, type[DockyardError]] = {
-    kind.name: error_class
-    for error_class, kind in WIRE_KINDS.items()
-    if error_class is not DockyardError
+    kind.name: error_class for error_class, kind in WIRE_KINDS.items() if kind.name != "internal"
 }
 
-# The statuses that prove, even without error details, that the call had no effect. RESOURCE_EXHAUSTED does not: gRPC
-# also uses it when the response was too large to receive.
-_BARE_STATUS_ERRORS: Mapping[grpc.StatusCode, type[DockyardError]] = {
-    grpc.StatusCode.INVALID_ARGUMENT: InvalidRequestError,
-    grpc.StatusCode.NOT_FOUND: NotFoundError,
-    grpc.StatusCode.UNIMPLEMENTED: InvalidRequestError,
-    grpc.StatusCode.PERMISSION_DENIED: PermissionDeniedError,
-    grpc.StatusCode.UNAUTHENTICATED: UnauthenticatedError,
-}
-
-# gRPC's messages for a call that was never sent. Socket errors ("connection refused", "no route to host") are not
-# listed, because they also appear when an open connection fails after the server has received the call.
-_NOT_SENT_PHRASES = (
-    "failed to connect",
-    "connections to all backends failing",
-    "dns resolution failed",
+# The statuses with which a healthy server refuses a call. They raise `GrpcRefusalError`.
+#
+# Every other status raises `InDoubtError`, because gRPC or a proxy may report it after the server has acted. That
+# includes UNAVAILABLE, whatever its text says, and RESOURCE_EXHAUSTED, which may mean that the response was too large.
+# docs/reference/grpc.md has the whole table.
+REFUSALS = frozenset(
+    {
+        grpc.StatusCode.INVALID_ARGUMENT,
+        grpc.StatusCode.OUT_OF_RANGE,
+        grpc.StatusCode.UNIMPLEMENTED,
+        grpc.StatusCode.NOT_FOUND,
+        grpc.StatusCode.ALREADY_EXISTS,
+        grpc.StatusCode.FAILED_PRECONDITION,
+        grpc.StatusCode.ABORTED,
+        grpc.StatusCode.PERMISSION_DENIED,
+        grpc.StatusCode.UNAUTHENTICATED,
+    }
 )
 
 # The key in `ErrorInfo.metadata` that holds the wire name of the error's class.
@@ -136,33 +140,50 @@ def _truncate(text: str) -> str:
 
 
 def from_rpc_error(error: grpc.aio.AioRpcError) -> DockyardError:
-    """Convert a failed gRPC call to the platform error that the client should raise.
+    """Convert a failed call to a service of this system to the error that the client should raise.
 
-    An error from another Dockyard service keeps its class, code and details. Any other status becomes `InDoubtError`,
-    unless it proves that the call had no effect.
+    A Dockyard error keeps its class, code and details. For any other status, see `REFUSALS`.
     """
     message = error.details() or error.code().name
-    details = _parse_details(error)
+    info = _unpack_first(_parse_details(error), error_details_pb2.ErrorInfo())
+    if info is None or info.domain != ERROR_DOMAIN:
+        return _from_status(error, message)
 
-    info = _unpack_first(details, error_details_pb2.ErrorInfo())
-    if info is not None and info.domain == ERROR_DOMAIN:
-        error_class = _ERROR_CLASSES.get(info.metadata.get(KIND_KEY, ""), InDoubtError)
-        retry = _unpack_first(details, error_details_pb2.RetryInfo())
-        retry_seconds = None if retry is None else retry.retry_delay.ToMilliseconds() / 1000
-        return error_class(
-            message,
-            code=info.reason,
-            details={key: value for key, value in info.metadata.items() if key != KIND_KEY},
-            retry_after_seconds=retry_seconds,
-        )
+    error_class = _ERROR_CLASSES.get(info.metadata.get(KIND_KEY, ""), InDoubtError)
+    return error_class(
+        message,
+        code=info.reason,
+        details={key: value for key, value in info.metadata.items() if key != KIND_KEY},
+        retry_after_seconds=_parse_retry_delay(error),
+    )
 
-    says_not_sent = any(phrase in message.lower() for phrase in _NOT_SENT_PHRASES)
-    if error.code() is grpc.StatusCode.UNAVAILABLE and says_not_sent:
-        return UnavailableError(message, code="peer-unreachable")
 
-    error_class = _BARE_STATUS_ERRORS.get(error.code(), InDoubtError)
-    status_name = error.code().name.lower().replace("_", "-")
-    return error_class(message, code=f"grpc-{status_name}")
+def from_outside_error(error: grpc.aio.AioRpcError) -> DockyardError:
+    """Convert a failed call to an outside server, by its status alone. See `REFUSALS`.
+
+    The server's text is left out, because it may quote the request. Details in Dockyard's format are ignored, because
+    the server may only have passed on the error of one of its own calls.
+    """
+    return _from_status(error, f"the outside gRPC call failed with {error.code().name}")
+
+
+def _from_status(error: grpc.aio.AioRpcError, message: str) -> DockyardError:
+    code = "grpc-" + error.code().name.lower().replace("_", "-")
+    if error.code() in REFUSALS:
+        return GrpcRefusalError(message, code=code)
+    return InDoubtError(message, code=code, retry_after_seconds=_parse_retry_delay(error))
+
+
+def _parse_retry_delay(error: grpc.aio.AioRpcError) -> float | None:
+    """Return the seconds that the server asks the client to wait, in `RetryInfo` or else in the pushback trailer."""
+    if retry := _unpack_first(_parse_details(error), error_details_pb2.RetryInfo()):
+        seconds: float = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9
+        return max(seconds, 0.0)
+
+    for key, value in error.trailing_metadata() or ():
+        if key == RETRY_PUSHBACK_KEY and re.fullmatch(r"[0-9]{1,12}", str(value)):
+            return int(value) / 1000
+    return None
 
 
 def _parse_details(error: grpc.aio.AioRpcError) -> Sequence[any_pb2.Any]:

@@ -68,7 +68,7 @@ class GrpcCommandMultiplexer:
                 same errors.
 
         Raises:
-            UnavailableError: If the commands were certainly not sent.
+            UnavailableError: If the server has refused the stream.
             StreamLostError: If the stream closed before the results arrived.
             InDoubtError: If the results did not arrive within the timeout.
         """

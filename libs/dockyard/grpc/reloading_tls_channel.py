@@ -33,6 +33,10 @@ class ReloadingTlsChannel:
         """Return the connectivity of the channel with the current certificates."""
         return self._current_channel().get_state(try_to_connect)
 
+    async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
+        """Wait until the channel with the current certificates has another connectivity."""
+        await self._current_channel().wait_for_state_change(last_observed_state)
+
     def unary_unary(self, *args: Any, **kwargs: Any) -> MultiCallable:
         """Return a callable that makes a unary gRPC call with the current certificates."""
         return self._multi_callable("unary_unary", args, kwargs)

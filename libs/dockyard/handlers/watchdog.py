@@ -23,6 +23,7 @@ from dockyard.db.errors import (
 )
 from dockyard.errors import (
     DockyardError,
+    GrpcRefusalError,
     HandlerTimeoutError,
     LockTimeoutError,
     PendingError,
@@ -153,6 +154,11 @@ class Watchdog:
             # The transaction is rolled back, so nothing would ever complete the work or fix its deadline.
             remedy = "only the function of a `service.external_action` can; a saga can also wait for a signal"
             raise TypeError(f"{invocation.name} must not raise PendingError: {remedy}") from error
+        except GrpcRefusalError as error:
+            if self._connection is None:
+                raise
+            # Any other `DockyardError` is the handler's own answer, and would be stored as its rejection.
+            raise RuntimeError(f"{invocation.name} did not catch {error!r}") from error
         finally:
             timer.cancel()
             self._timer = None

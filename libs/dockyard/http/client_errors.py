@@ -5,17 +5,19 @@ from functools import cache
 
 import httpx
 
-from dockyard.errors import DockyardError, InDoubtError, UnavailableError
+from dockyard.errors import DockyardError, InDoubtError
+from dockyard.request.sent_requests import NotDeliveredError
 
 NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 POOL_TIMEOUT = "pool-timeout"
 
 
-class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
+class HttpNotDeliveredError(NotDeliveredError, httpx.TransportError):
     """An error raised when an HTTP request failed without a response and the server did not process it.
 
-    If a function with `http_client_only=True` rewords this error or a 429, it must raise this class. Any other counts
-    as a bug or leaves its call in doubt. The call is always in doubt after a request that may have been processed.
+    If a function with `service_clients_only=True` rewords this error or a 429, it must raise this class. Any other
+    counts as a bug or leaves its call in doubt. The call is always in doubt after a request that may have been
+    processed.
     """
 
 

@@ -11,6 +11,7 @@ from google.rpc import code_pb2
 from dockyard.errors import (
     ConflictError,
     DockyardError,
+    GrpcRefusalError,
     IdempotencyKeyReusedError,
     InDoubtError,
     InvalidRequestError,
@@ -117,21 +118,28 @@ ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
     OverloadedError: SLOW_DOWN,
     LockTimeoutError: RETRY,
     InDoubtError: CHECK_OUTCOME,
+    GrpcRefusalError: REPORT_BUG,
     DockyardError: REPORT_BUG,
 }
 
-# Mirrors how `libs/dockyard/grpc/errors.py` treats a status without error details. Any other status is in doubt.
-_GRPC_ADVICE: Mapping[int, ErrorHandlingAdvice] = {
-    code_pb2.INVALID_ARGUMENT: FIX_REQUEST,
-    code_pb2.NOT_FOUND: CHECK_URL,
-    code_pb2.PERMISSION_DENIED: ASK_FOR_ACCESS,
-    code_pb2.UNAUTHENTICATED: GET_TOKEN,
-    code_pb2.UNIMPLEMENTED: FIX_REQUEST,
-}
+# Mirrors `REFUSALS` in `libs/dockyard/grpc/errors.py`. Any other status is in doubt.
+_GRPC_REFUSALS = frozenset(
+    {
+        code_pb2.INVALID_ARGUMENT,
+        code_pb2.OUT_OF_RANGE,
+        code_pb2.UNIMPLEMENTED,
+        code_pb2.NOT_FOUND,
+        code_pb2.ALREADY_EXISTS,
+        code_pb2.FAILED_PRECONDITION,
+        code_pb2.ABORTED,
+        code_pb2.PERMISSION_DENIED,
+        code_pb2.UNAUTHENTICATED,
+    }
+)
 _GRPC_PROBLEMS: Mapping[str, ProblemType] = {
     f"grpc-{name.lower().replace('_', '-')}": ProblemType(
-        f"A gRPC call to another service failed with {name} and no error details.",
-        _GRPC_ADVICE.get(code, CHECK_OUTCOME),
+        f"A gRPC call to another service failed with {name}.",
+        REPORT_BUG if code in _GRPC_REFUSALS else CHECK_OUTCOME,
     )
     for name, code in code_pb2.Code.items()
     if code != code_pb2.OK

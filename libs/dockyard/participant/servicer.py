@@ -15,7 +15,9 @@ from dockyard.auth.grpc_rules import allow_services
 from dockyard.clock import Clock
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InvalidRequestError
+from dockyard.grpc.methods import COMMAND_STREAM
 from dockyard.grpc.multiplexer import split_by_size
+from dockyard.grpc.shutdown import ServerStoppedError
 from dockyard.participant.grpc_commands import (
     MAX_COMMANDS,
     ActionDispatcher,
@@ -37,7 +39,6 @@ MIN_STREAM_BYTES = 256 * 1024
 # The task and the parsed objects of one command.
 COMMAND_OVERHEAD_BYTES = 4 * 1024
 MAX_SEQUENCE = 2**62
-METHOD = "dockyard.v1.ParticipantService/Execute"
 # A command is reported as slow after this multiple of the median latency, but not before `MIN_SLOW_SECONDS`.
 SLOW_LATENCY_FACTOR = 2.0
 MIN_SLOW_SECONDS = 0.02
@@ -72,8 +73,8 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         self._max_slow_seconds = max_slow_seconds
         self._batches = BatchRunner(execute, max_slow_seconds)
 
-        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(METHOD)
-        self._calls_metric = metrics.GRPC_CALLS.labels(METHOD, "OK")
+        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(COMMAND_STREAM)
+        self._calls_metric = metrics.GRPC_CALLS.labels(COMMAND_STREAM, "OK")
         # The latencies of the streams' most recent commands, in seconds.
         self._latencies: deque[float] = deque([max_slow_seconds], maxlen=LATENCY_WINDOW_SIZE)
         self._writers: set[_StreamResponseWriter] = set()
@@ -94,6 +95,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
 
         Raises:
             InvalidRequestError: If a message has too many commands or an invalid sequence number.
+            ServerStoppedError: If the server is stopping. Every command that was read has its result by then.
         """
         writer = _StreamResponseWriter(servicer_context.write, self._clock)
         self._writers.add(writer)
@@ -126,27 +128,43 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         requests: AsyncIterable[participant_pb2.ExecuteRequest],
         writer: "_StreamResponseWriter",
     ) -> None:
+        stopped: ServerStoppedError | None = None
+
         async with asyncio.TaskGroup() as writer_group:
             writer_group.create_task(writer.write_all())
             async with asyncio.TaskGroup() as command_group:
-                async for request in requests:
-                    if len(request.commands) > MAX_COMMANDS:
-                        raise InvalidRequestError(
-                            f"a message may contain at most {MAX_COMMANDS} commands, not {len(request.commands)}"
-                        )
-                    if not 0 <= request.first_sequence <= MAX_SEQUENCE:
-                        raise InvalidRequestError(
-                            f"first_sequence must be 0 to {MAX_SEQUENCE}, not {request.first_sequence}"
-                        )
-
-                    await writer.reserve(len(request.commands))
-                    size = 2 * request.ByteSize() + COMMAND_OVERHEAD_BYTES * len(request.commands)
-                    writer.held_bytes += size
-
-                    command_group.create_task(self._serve(request, size, writer))
-                    await writer.wait_until(lambda: self._may_read(writer))
+                try:
+                    await self._start_commands(requests, writer, command_group)
+                except ServerStoppedError as error:
+                    stopped = error  # Raising it here would cancel the commands in flight.
 
             writer.close()
+
+        if stopped is not None:
+            raise stopped
+
+    async def _start_commands(
+        self,
+        requests: AsyncIterable[participant_pb2.ExecuteRequest],
+        writer: "_StreamResponseWriter",
+        command_group: asyncio.TaskGroup,
+    ) -> None:
+        async for request in requests:
+            if len(request.commands) > MAX_COMMANDS:
+                raise InvalidRequestError(
+                    f"a message may contain at most {MAX_COMMANDS} commands, not {len(request.commands)}"
+                )
+            if not 0 <= request.first_sequence <= MAX_SEQUENCE:
+                raise InvalidRequestError(
+                    f"first_sequence must be 0 to {MAX_SEQUENCE}, not {request.first_sequence}"
+                )
+
+            await writer.reserve(len(request.commands))
+            size = 2 * request.ByteSize() + COMMAND_OVERHEAD_BYTES * len(request.commands)
+            writer.held_bytes += size
+
+            command_group.create_task(self._serve(request, size, writer))
+            await writer.wait_until(lambda: self._may_read(writer))
 
     def _may_read(self, writer: "_StreamResponseWriter") -> bool:
         total_bytes = sum(item.held_bytes for item in self._writers)

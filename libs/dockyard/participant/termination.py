@@ -8,10 +8,11 @@ outcome, which it has committed first. `dockyard.participant.expired_holds` asks
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import StrEnum
-from typing import Protocol
+from typing import Any, Protocol
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InDoubtError, UnavailableError
+from dockyard.request.metadata import Priority, RequestMetadata, use_request_metadata
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.v1 import coordination_pb2, coordination_pb2_grpc
 
@@ -86,9 +87,9 @@ class CoordinatorClient:
         self._stub = peer.stub(coordination_pb2_grpc.CoordinatorServiceStub)
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[CoordinatorOutcome]:
-        """Request the outcomes. The call bypasses the circuit breaker, because its result releases locks and holds."""
+        """Request the outcomes."""
         request = coordination_pb2.ResolveRequest(transaction_ids=transaction_ids)
-        response = await self._peer.send(self._stub.Resolve, request, COORDINATOR_TIMEOUT_SECONDS)
+        response = await self._send_critical(self._stub.Resolve, request)
 
         if len(response.outcomes) != len(transaction_ids):
             raise InDoubtError(
@@ -113,7 +114,12 @@ class CoordinatorClient:
     async def wake(self, transaction_ids: Sequence[str]) -> None:
         """Ask the coordinator to repeat the transactions' pending commands."""
         request = coordination_pb2.WakeRequest(transaction_ids=transaction_ids)
-        await self._peer.send(self._stub.Wake, request, COORDINATOR_TIMEOUT_SECONDS)
+        await self._send_critical(self._stub.Wake, request)
+
+    async def _send_critical(self, method: Any, request: Any) -> Any:
+        """Make a call that bypasses the circuit breaker and the bulkhead, because it releases locks, holds or sagas."""
+        with use_request_metadata(RequestMetadata(priority=Priority.CRITICAL)):
+            return await self._peer.send(method, request, COORDINATOR_TIMEOUT_SECONDS)
 
 
 class CoordinatorDirectory:

@@ -8,6 +8,14 @@ from contextvars import ContextVar
 from dockyard.errors import RejectedError, UnavailableError
 
 
+class NotDeliveredError(UnavailableError):
+    """An error with which the HTTP or gRPC client reports that no server has processed a request.
+
+    With `service_clients_only=True`, an external function that ends with this error leaves no doubt, unless another of
+    its requests may have been processed.
+    """
+
+
 class SentRequests:
     """The requests of a function and its tasks that a server may process, each represented by the task that made it.
 

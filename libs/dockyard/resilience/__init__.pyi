@@ -6,6 +6,7 @@ from .circuit_breaker import CircuitBreaker as CircuitBreaker
 from .concurrency_limit import WorkOutcome as WorkOutcome
 from .failure_classification import EARLIER_ATTEMPT_IN_DOUBT as EARLIER_ATTEMPT_IN_DOUBT
 from .failure_classification import HttpNotDeliveredError as HttpNotDeliveredError
+from .failure_classification import NotDeliveredError as NotDeliveredError
 from .failure_classification import retry_after_seconds as retry_after_seconds
 from .gcra import RateLimitPolicy as RateLimitPolicy
 from .grpc_service_client import GrpcServiceClient as GrpcServiceClient

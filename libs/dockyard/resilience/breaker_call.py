@@ -12,7 +12,11 @@ import httpx
 from dockyard.db.transaction_guard import is_forbidden_call
 from dockyard.errors import DockyardError, OverloadedError, UnavailableError
 from dockyard.request.time_limits import TimeLimit, handler_time_limit
-from dockyard.resilience.failure_classification import INVALID_REQUEST_ERRORS, as_failure
+from dockyard.resilience.failure_classification import (
+    GRPC_OVERLOADED,
+    INVALID_REQUEST_ERRORS,
+    as_failure,
+)
 
 # The codes of an `UnavailableError` for a call whose time ran out before it began.
 NOT_BEGUN_CODES = frozenset({"deadline-exceeded", "pool-timeout"})
@@ -89,7 +93,7 @@ def _is_refusal(error: BaseException) -> bool:
     failure = as_failure(error)
     if failure is None:
         return isinstance(error, DockyardError | httpx.HTTPStatusError)
-    return isinstance(failure, OverloadedError)
+    return isinstance(failure, OverloadedError) or failure.code == GRPC_OVERLOADED
 
 
 def _is_callers_fault(error: BaseException) -> bool:

@@ -70,20 +70,11 @@ class CallPolicy:
         """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
         self._breaker.check()
 
-    async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
-        """Call a dependency once, through the bulkhead and the circuit breaker. A critical request bypasses both.
-
-        Raises:
-            UnavailableError: If the breaker is open or the bulkhead is full. `work` did not run.
-        """
-        async with self.admit(breaker_key, limit=None):
-            return await work()
-
     @asynccontextmanager
     async def admit(
         self,
         breaker_key: Hashable,
-        limit: TimeLimit | None,
+        limit: TimeLimit,
         pool_timeout_seconds: float | None = None,
     ) -> AsyncIterator[Callable[[], None]]:
         """Hold a slot and the breaker's outcome for a block. Yield a function that reports the start of a response.
@@ -144,7 +135,9 @@ class CallPolicy:
             counted_attempt, idempotent, max_attempts, timeout_seconds, max_total_delay_seconds
         )
 
-    async def read(self, work: Callable[[], Awaitable[R]], timeout_seconds: float) -> R:
+    async def read(
+        self, work: Callable[[], Awaitable[R]], timeout_seconds: float, *, may_hedge: bool = True
+    ) -> R:
         """Run a read-only call through the bulkhead and the circuit breaker, with retries, and hedge it if it is slow.
 
         If the current request is itself a retry, there is one attempt, so that retries do not multiply along a chain.
@@ -157,9 +150,8 @@ class CallPolicy:
             async with self.admit(breaker_key, limit):
                 return await work()
 
-        return await self._retry(
-            lambda: self._read_hedger.run(attempt), True, max_attempts, timeout_seconds
-        )
+        run = partial(self._read_hedger.run, attempt) if may_hedge else attempt
+        return await self._retry(run, True, max_attempts, timeout_seconds)
 
     async def command(self, work: Callable[[], Awaitable[R]]) -> R:
         """Send an action command, and send it a second time (hedge it) if it is slow and the retry budget allows.

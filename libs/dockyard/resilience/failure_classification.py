@@ -9,6 +9,7 @@ import httpx
 from dockyard.clock import SystemClock
 from dockyard.errors import (
     DEFAULT_RETRY_AFTER_SECONDS,
+    DockyardError,
     InDoubtError,
     OverloadedError,
     PendingError,
@@ -16,6 +17,7 @@ from dockyard.errors import (
     UnavailableError,
 )
 from dockyard.http.client_errors import HttpNotDeliveredError as HttpNotDeliveredError  # noqa: PLC0414  (exported)
+from dockyard.request.sent_requests import NotDeliveredError as NotDeliveredError  # noqa: PLC0414  (exported)
 
 EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 """The name of a response extension that is True if the server may have processed an earlier attempt of the request."""
@@ -23,6 +25,10 @@ EARLIER_ATTEMPT_IN_DOUBT = "dockyard.earlier_attempt_in_doubt"
 # The statuses that report an outage. A proxy may send them after it has forwarded the request, so they are in doubt.
 OUTAGE_STATUSES = frozenset({408, 425, 503})
 PEER_UNAVAILABLE = "peer-unavailable"
+# gRPC's counterpart of 429 is in doubt, because it can also mean that the response was too large.
+GRPC_OVERLOADED = "grpc-resource-exhausted"
+# The codes with which a dependency reports that it cannot serve any call at present.
+OUTAGE_CODES = frozenset({PEER_UNAVAILABLE, "grpc-unavailable", GRPC_OVERLOADED})
 INVALID_REQUEST_ERRORS = (httpx.UnsupportedProtocol, httpx.LocalProtocolError)
 FILE_ERRORS = (
     FileNotFoundError,
@@ -77,6 +83,11 @@ def as_transient(
     return as_failure(error)
 
 
+def is_grpc_failure(error: DockyardError) -> bool:
+    """Return whether an error stands for a gRPC status that is not a refusal, such as UNAVAILABLE or INTERNAL."""
+    return type(error) is InDoubtError and error.code.startswith("grpc-")
+
+
 def requested_wait_seconds(error: BaseException) -> float:
     """Return for how long a dependency has asked its caller to stay away, or 0 if the error is no such request.
 
@@ -108,7 +119,7 @@ def to_outage(error: Exception, *, uses_sockets: bool = True) -> InDoubtError | 
         return None
 
     # A retry delay shows the caller that the dependency is down. Without one, only this call may be failing.
-    is_down = isinstance(failure, UnavailableError) or failure.code == PEER_UNAVAILABLE
+    is_down = isinstance(failure, UnavailableError) or failure.code in OUTAGE_CODES
     delay = DEFAULT_RETRY_AFTER_SECONDS if is_down else None
     return InDoubtError(describe_without_text(error), code=CALL_FAILED, retry_after_seconds=delay)
 
@@ -117,6 +128,8 @@ def describe_without_text(error: BaseException) -> str:
     """Describe another library's error without its text, which may quote a request or a secret in a URL."""
     if isinstance(error, httpx.HTTPStatusError):
         return f"the outside system responded with {error.response.status_code}"
+    if isinstance(error, DockyardError) and is_grpc_failure(error):
+        return f"the gRPC call failed with the code {error.code}"
     return type(error).__name__
 
 

@@ -1,7 +1,8 @@
-"""A gRPC client for calls to another service, with timeouts and, for reads, retries and a circuit breaker."""
+"""A gRPC client for one dependency, with timeouts, a circuit breaker, a bulkhead and, for reads, retries."""
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
@@ -10,30 +11,64 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from dockyard.clock import SystemClock
 from dockyard.db.transaction_guard import forbid_outside_change, read_only_calls
-from dockyard.errors import PermissionDeniedError, UnauthenticatedError, UnavailableError
-from dockyard.grpc.client import call_unary, create_span_recorder
+from dockyard.errors import (
+    ConflictError,
+    DockyardError,
+    InDoubtError,
+    PermissionDeniedError,
+    RejectedError,
+    UnauthenticatedError,
+    UnavailableError,
+)
+from dockyard.grpc.client import call_unary, check_metadata, describe_address, wait_until_ready
 from dockyard.request.client_spans import ClientSpanRecorder
-from dockyard.request.metadata import Deadline
-from dockyard.request.sent_requests import begin_request
+from dockyard.request.metadata import Deadline, current_request
+from dockyard.request.sent_requests import NotDeliveredError, begin_request, is_in_outside_call
 from dockyard.resilience.call_policy import CallPolicy
+from dockyard.telemetry import names
 
 R = TypeVar("R")
 
 _monotonic = SystemClock().monotonic
 
 
-class GrpcServiceClient:
-    """A gRPC client for one service, with its channel, retry policy and circuit breaker.
+@dataclass(slots=True)
+class _GrpcCall:
+    """The state that the attempts of one call share."""
 
-    Inside a transaction, use `read`. There `send` and a stub's own methods raise `RuntimeError`, except in
-    `read_only_calls`.
+    method: Callable[..., Awaitable[Any]]
+    request: Any
+    metadata: Sequence[tuple[str, str | bytes]]
+    deadline: Deadline
+    spans: ClientSpanRecorder
+    has_started: bool = False
+
+
+class GrpcServiceClient:
+    """A gRPC client for one service or outside server, with its channel, circuit breaker and bulkhead.
+
+    Pass a stub's unary method to `read` if it changes nothing, and otherwise to `send`:
+
+    ```python
+    stub = consulate().stub(VisaServiceStub)
+    visa = await consulate().send(stub.IssueVisa, request, timeout_seconds=3)
+    ```
+
+    Both start a call only once the channel is connected. If they raise `UnavailableError`, the call had no effect.
+    A status becomes the error in docs/reference/grpc.md, with a code such as `grpc-failed-precondition`, and with the
+    `grpc.aio.AioRpcError` as its `__cause__`. The error of another service of this system keeps its class and code.
+    But in an external action or step, only the function itself can raise `RejectedError`.
+
+    A stub's own methods, such as streams, behave as in gRPC, without the breaker, the bulkhead and the trace context.
+    Inside a transaction, they and `send` raise `RuntimeError`, except in `read_only_calls`.
 
     Args:
-        name: The service's name in errors and metrics.
-        grpc_channel: The channel to the service.
+        name: The dependency's name in errors and metrics.
+        grpc_channel: The channel to the dependency.
         policy: Defaults to a `CallPolicy` with the default settings.
         metadata: Sent with every call, to identify this service.
         address: The channel's address, for spans.
+        is_outside: True for a server outside the system. It gets no baggage and no hedged calls.
     """
 
     def __init__(
@@ -43,16 +78,74 @@ class GrpcServiceClient:
         policy: CallPolicy | None = None,
         metadata: Sequence[tuple[str, str]] = (),
         address: str = "",
+        *,
+        is_outside: bool = False,
     ) -> None:
         self.metadata = metadata
         self.name = name
         self.policy = policy or CallPolicy(name)
         self._channel = grpc_channel
         self.address = address
+        self._is_outside = is_outside
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
         return stub_class(_GuardedChannel(self._channel))
+
+    async def read(
+        self,
+        method: Callable[..., Awaitable[R]],
+        request: Any,
+        timeout_seconds: float,
+        *,
+        metadata: Sequence[tuple[str, str | bytes]] = (),
+    ) -> R:
+        """Make a unary call that changes nothing, with up to three attempts. A refusal is not retried.
+
+        The arguments and errors are those of `send`. `timeout_seconds` limits all attempts together.
+        """
+        with read_only_calls(), self._calling(method, request, timeout_seconds, metadata) as call:
+            attempt: Callable[[], Awaitable[R]] = partial(self._attempt, call)
+            return await self.policy.read(attempt, timeout_seconds, may_hedge=not self._is_outside)
+
+    async def send(
+        self,
+        method: Callable[..., Awaitable[R]],
+        request: Any,
+        timeout_seconds: float,
+        *,
+        metadata: Sequence[tuple[str, str | bytes]] = (),
+    ) -> R:
+        """Make one attempt of a unary call. In a confirm or a compensation, it bypasses the breaker and the bulkhead.
+
+        Args:
+            method: A method of a stub from `stub`.
+            request: The request message.
+            timeout_seconds: The limit for connecting and for the call. An earlier deadline of the request applies.
+            metadata: Pairs of a lowercase name and a value. Failing calls with the same `idempotency-key` count once
+                towards opening the breaker.
+
+        Raises:
+            UnavailableError: If the call had no effect: the channel cannot connect, or the breaker is open.
+            InDoubtError: If the server may have processed the call.
+            GrpcRefusalError: If the server has refused the call, with a status such as NOT_FOUND.
+            DockyardError: The error that another service of this system has raised.
+        """
+        forbid_outside_change(f"`send` a gRPC call to {self.name}, rather than `read`,")
+
+        with self._calling(method, request, timeout_seconds, metadata) as call:
+            attempt: Callable[[], Awaitable[R]] = partial(self._attempt, call)
+            return await self.policy.call(
+                attempt,
+                idempotent=False,
+                max_attempts=1,
+                timeout_seconds=timeout_seconds,
+                breaker_key=dict(metadata).get("idempotency-key"),
+            )
+
+    async def connect(self) -> None:
+        """Wait until the channel has a connection, or raise `UnavailableError`. The caller limits the wait."""
+        await wait_until_ready(self._channel, self.name)
 
     def is_connected(self) -> bool:
         """Return whether the channel has a working connection to a replica of the service, and start one if not."""
@@ -67,31 +160,9 @@ class GrpcServiceClient:
             return False
         return True
 
-    async def read(
-        self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float
-    ) -> R:
-        """Make a read-only unary gRPC call with retries and hedging, all within `timeout_seconds`."""
-        deadline = Deadline.after(timeout_seconds, _monotonic())
-        with read_only_calls(), create_span_recorder(request, self.address) as spans:
-
-            def attempt() -> Awaitable[R]:
-                seconds_left = deadline.remaining_seconds(_monotonic())
-                return self._attempt(method, request, seconds_left, spans)
-
-            return await self.policy.read(attempt, timeout_seconds)
-
-    async def send(
-        self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float
-    ) -> R:
-        """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
-        forbid_outside_change(f"`send` a gRPC call to {self.name}, rather than `read`,")
-
-        with create_span_recorder(request, self.address) as spans:
-            return await self._attempt(method, request, timeout_seconds, spans)
-
     @contextmanager
     def translate_access_errors(self) -> Iterator[None]:
-        """Raise `UnavailableError` if the service refuses this service's credentials.
+        """Raise `UnavailableError` if a service of this system refuses this service's credentials.
 
         That is a configuration error, which must neither reject a saga's step nor reach a user as their own 401.
         """
@@ -102,15 +173,77 @@ class GrpcServiceClient:
                 f"{self.name} refused the call: {error.message}", code="peer-access-denied"
             ) from error
 
-    async def _attempt(
+    @contextmanager
+    def _calling(
         self,
-        method: Callable[..., Awaitable[R]],
+        method: Callable[..., Awaitable[Any]],
         request: Any,
         timeout_seconds: float,
-        spans: ClientSpanRecorder,
-    ) -> R:
-        with self.translate_access_errors():
-            return await call_unary(method, request, timeout_seconds, self.metadata, spans)
+        metadata: Sequence[tuple[str, str | bytes]],
+    ) -> Iterator[_GrpcCall]:
+        """Yield a new call, record its spans, and convert its error to one that says whether it was sent."""
+        check_metadata(metadata)
+        name = method.name if isinstance(method, _GuardedMethod) else "grpc"
+        attributes = {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}
+        deadline = Deadline(min(_monotonic() + timeout_seconds, current_request().deadline))
+
+        with ClientSpanRecorder(name, {**attributes, **describe_address(self.address)}) as spans:
+            call = _GrpcCall(method, request, (*self.metadata, *metadata), deadline, spans)
+            try:
+                yield call
+            except (UnavailableError, InDoubtError) as error:
+                if not call.has_started and not isinstance(error, NotDeliveredError):
+                    raise self._not_delivered_error(error) from error
+                if isinstance(error.__cause__, TimeoutError):
+                    # The policy's timeout and gRPC's own expire together, and either may come first.
+                    raise InDoubtError(error.message, code="grpc-deadline-exceeded") from error
+                raise
+            except RejectedError as error:
+                if not is_in_outside_call():
+                    raise
+                # This would end the outside call without a compensation, whatever its earlier requests have done.
+                raise ConflictError(
+                    error.message, code=error.code, details=error.details
+                ) from error.__cause__
+
+    async def _attempt(self, call: _GrpcCall) -> Any:
+        with call.spans.attempt() as span, self.translate_access_errors():
+            await self.connect()
+
+            # When a paused process resumes, tasks run before their timeouts.
+            seconds_left = call.deadline.remaining_seconds(_monotonic())
+            if seconds_left <= 0:
+                raise UnavailableError(
+                    f"the deadline passed before the call to {self.name}", code="deadline-exceeded"
+                )
+
+            call.has_started = True
+            try:
+                response = await call_unary(
+                    call.method,
+                    call.request,
+                    seconds_left,
+                    call.metadata,
+                    is_outside=self._is_outside,
+                )
+            except DockyardError as error:
+                if isinstance(error.__cause__, grpc.aio.AioRpcError):
+                    status = error.__cause__.code().name
+                    span.set_attribute(names.RPC_STATUS, status)
+                    call.spans.fail(span, status)
+                raise
+
+            span.set_attribute(names.RPC_STATUS, "OK")
+            return response
+
+    def _not_delivered_error(self, error: DockyardError) -> NotDeliveredError:
+        """Convert the error of the breaker, the bulkhead or the timeout, for a call that has not started."""
+        return NotDeliveredError(
+            f"the call to {self.name} was not sent: {error.message}",
+            code=error.code,
+            details=error.details,
+            retry_after_seconds=error.retry_after_seconds,
+        )
 
 
 class _GuardedChannel:
@@ -123,12 +256,19 @@ class _GuardedChannel:
         self.stream_unary = partial(self._create_method, "stream_unary")
         self.stream_stream = partial(self._create_method, "stream_stream")
 
-    def _create_method(self, kind: str, path: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
+    def _create_method(self, kind: str, path: str, *args: Any, **kwargs: Any) -> "_GuardedMethod":
         method = getattr(self._channel, kind)(path, *args, **kwargs)
+        return _GuardedMethod(path.removeprefix("/"), method)
 
-        def call(*request: Any, **options: Any) -> Any:
-            forbid_outside_change(f"call the gRPC method {path}")
-            begin_request()  # An enclosing outside call may now have an effect.
-            return method(*request, **options)
 
-        return call
+@dataclass(frozen=True, slots=True)
+class _GuardedMethod:
+    """A method of a stub. Unlike gRPC's own, it has a name."""
+
+    name: str
+    method: Callable[..., Any]
+
+    def __call__(self, *request: Any, **options: Any) -> Any:
+        forbid_outside_change(f"call the gRPC method /{self.name}")
+        begin_request()  # An enclosing outside call may now have an effect.
+        return self.method(*request, **options)

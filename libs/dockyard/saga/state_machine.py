@@ -34,6 +34,9 @@ time limits for those that do not:
 * The attempt only waited in the participant's queue, or was asked to wait. For a bounded time it
   counts towards neither limit. If a long wait would outlast that time, the step fails at once.
 
+A step whose outside call is parked is out of attempts at once, because only an operator can help. If that
+parks the saga, the parallel steps or compensations are first retried until they have answered.
+
 A step with a condition or an item list is a gate: no step of its group, and no later one, is sent
 before the selection is durable. The functions here take the plan to which
 `dockyard.saga.declaration.selection` has applied the selections in the log.
@@ -189,6 +192,8 @@ class SagaStepState(msgspec.Struct, frozen=True):
         unreachable_attempts: Attempts before the pivot that found the participant unreachable. These are not
             `failures`.
         undo_failures: Attempts of the compensation that failed at a reachable participant, since the last resume.
+        call_parked: The action has found its outside call parked, since the last resume. It has no attempts left.
+        undo_call_parked: The same for the compensation.
         unreachable: The last attempt found the participant unreachable and was not counted. The step is retried, at up
             to its maximum delay, until the participant responds.
         pending: Set if the action's last attempt since the last wake-up or takeover was pending.
@@ -207,6 +212,8 @@ class SagaStepState(msgspec.Struct, frozen=True):
     failures: int = 0
     unreachable_attempts: int = 0
     undo_failures: int = 0
+    call_parked: bool = False
+    undo_call_parked: bool = False
     unreachable: bool = False
     pending: PendingStep | None = None
     has_deadline: bool = False
@@ -316,15 +323,29 @@ def _forward_instructions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorIns
         decision = UndoDecided(group[0].name, state.cancel.code, state.cancel.reason)
         return (WriteLogInstruction(decision),)
 
+    remaining = [step for step in group if not state.step_state(step.name).done]
     for step in group:
-        if _is_stuck(step, state.step_state(step.name)):
+        step_state = state.step_state(step.name)
+        if step_state.call_parked and _has_work_before_parking(remaining, state):
+            continue
+        if _is_stuck(step, step_state):
             return (WriteLogInstruction(_compensate_or_park(step, state)),)
 
     if state.phase is SagaPhase.RUNNING and group[0].kind is not StepKind.COMPENSATABLE:
         return (WriteLogInstruction(PivotDecided(group[0].name)),)
 
-    remaining = [step for step in group if not state.step_state(step.name).done]
     return _group_instructions(remaining, state)
+
+
+def _has_work_before_parking(remaining: list[Step], state: SagaState) -> bool:
+    """Return whether a group has other steps to finish. Before the pivot there is no point, as the saga compensates."""
+    return state.phase is SagaPhase.COMMITTING and bool(_sendable_steps(remaining, state))
+
+
+def _sendable_steps(remaining: list[Step], state: SagaState) -> list[Step]:
+    # A pending or parked item keeps its place. Every wake-up repeats all of them, so this also bounds the log.
+    admitted = ((step, state.step_state(step.name)) for step in _limit_items(remaining))
+    return [step for step, progress in admitted if not (progress.pending or progress.call_parked)]
 
 
 def _group_instructions(remaining: list[Step], state: SagaState) -> tuple[ExecutorInstruction, ...]:
@@ -333,10 +354,7 @@ def _group_instructions(remaining: list[Step], state: SagaState) -> tuple[Execut
         if step.selector:
             return (SelectInstruction(step.name),)
 
-    # A pending item keeps its place. Every wake-up repeats all of them, so this also bounds the log.
-    admitted = _limit_items(remaining)
-    sendable = [step for step in admitted if state.step_state(step.name).pending is None]
-    if sendable:
+    if sendable := _sendable_steps(remaining, state):
         return tuple(_do_instruction(step, state.step_state(step.name)) for step in sendable)
 
     waits = (state.step_state(step.name).pending for step in remaining)
@@ -347,15 +365,19 @@ def _group_instructions(remaining: list[Step], state: SagaState) -> tuple[Execut
 def _compensating_instructions(saga: SagaPlan, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     for group in reversed(_reached_groups(saga, state)):
         remaining = [step for step in group if _needs_undo(saga, step, state)]
+        parked = [step for step in remaining if state.step_state(step.name).undo_call_parked]
+        sendable = [step for step in _limit_items(remaining) if step not in parked]
 
-        exhausted = next((step for step in remaining if _is_undo_exhausted(step, state)), None)
+        # A parked call parks the saga only when no other compensation of its group can be sent.
+        candidates = sendable or parked
+        exhausted = next((step for step in candidates if _is_undo_exhausted(step, state)), None)
         if exhausted is not None:
             step_state = state.step_state(exhausted.name)
-            reason = f"compensation of {exhausted.name} failed {step_state.undo_failures} times: {step_state.message}"
+            failure = _describe_failures(step_state.undo_failures, step_state.undo_call_parked)
+            reason = f"compensation of {exhausted.name} {failure}: {step_state.message}"
             return (WriteLogInstruction(Parked(reason)),)
 
         if remaining:
-            sendable = _limit_items(remaining)
             return tuple(_undo_instruction(step, state.step_state(step.name)) for step in sendable)
 
     return (WriteLogInstruction(Ended(COMPENSATED)),)
@@ -483,7 +505,9 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             failed = replace(before, in_doubt=in_doubt, message=message)
             if entry.is_own_failure:
                 code = INTERNAL if entry.is_bug else str(kind)
-                return replace(failed, failures=before.failures + 1, code=code)
+                return replace(
+                    failed, failures=before.failures + 1, call_parked=entry.is_parked, code=code
+                )
 
             attempts = before.unreachable_attempts + 1
             return replace(
@@ -494,8 +518,13 @@ def _next_step_state(state: SagaState, entry: AttemptEntry) -> SagaStepState:
             )
         case UndoDone():
             return replace(before, undone=True)
-        case UndoFailed(message=message):
-            return replace(before, undo_failures=before.undo_failures + 1, message=message)
+        case UndoFailed(message=message, is_parked=is_parked):
+            return replace(
+                before,
+                undo_failures=before.undo_failures + 1,
+                undo_call_parked=is_parked,
+                message=message,
+            )
 
 
 def _reset_attempts(
@@ -506,11 +535,19 @@ def _reset_attempts(
     Unless the saga is compensating, rejections are cleared too, so that a rejected retriable step is sent again.
     """
     if phase is SagaPhase.COMPENSATING:
-        return {name: replace(step_state, undo_failures=0) for name, step_state in steps.items()}
+        return {
+            name: replace(step_state, undo_failures=0, undo_call_parked=False)
+            for name, step_state in steps.items()
+        }
 
     return {
         name: replace(
-            step_state, failures=0, unreachable_attempts=0, rejected=False, timed_out=False
+            step_state,
+            failures=0,
+            unreachable_attempts=0,
+            call_parked=False,
+            rejected=False,
+            timed_out=False,
         )
         for name, step_state in steps.items()
     }
@@ -679,12 +716,13 @@ def _is_stuck(step: Step, step_state: SagaStepState) -> bool:
         return True
 
     attempts = max(step_state.failures, step_state.unreachable_attempts)
-    is_exhausted = attempts >= step.retry.max_attempts
+    is_exhausted = attempts >= step.retry.max_attempts or step_state.call_parked
     return not step_state.done and (is_exhausted or step_state.timed_out)
 
 
 def _is_undo_exhausted(step: Step, state: SagaState) -> bool:
-    return state.step_state(step.name).undo_failures >= step.undo_retry.max_attempts
+    step_state = state.step_state(step.name)
+    return step_state.undo_failures >= step.undo_retry.max_attempts or step_state.undo_call_parked
 
 
 def _needs_known_outcome(step: Step, step_state: SagaStepState) -> bool:
@@ -710,8 +748,15 @@ def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
 
     if step_state.timed_out:
         return Parked(f"step {step.name} {step_state.message}")
-    failure = "was rejected" if step_state.rejected else f"failed {step_state.failures} times"
+
+    failure = _describe_failures(step_state.failures, step_state.call_parked)
+    if step_state.rejected:
+        failure = "was rejected"
     return Parked(f"step {step.name} {failure}: {_describe_cause(step_state)}")
+
+
+def _describe_failures(count: int, is_call_parked: bool) -> str:
+    return "cannot continue" if is_call_parked else f"failed {count} times"
 
 
 def _describe_cause(step_state: SagaStepState) -> str:

@@ -14,10 +14,10 @@ from dockyard.auth.grpc_rules import AccessRule, check_rules, read_rules
 from dockyard.auth.tokens import TokenVerifier, open_verifier, require_issuer
 from dockyard.commands.command_handler import is_request_recorded
 from dockyard.context.framework_context import FrameworkContext
+from dockyard.grpc.methods import Authoriser
 from dockyard.grpc.server import (
     MAX_BATCH_REQUEST_BYTES,
     MAX_REQUEST_BYTES,
-    Authoriser,
     ServerWithHealth,
     create_server,
 )

@@ -14,6 +14,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Generic, Never, TypeVar, cast, overload
 
+import grpc
 import httpx
 import typing_extensions
 from fastapi import FastAPI
@@ -289,7 +290,7 @@ class Service(Generic[S]):
         group_commit: bool = False,
         concurrent_attempts: bool = False,
         key_lifetime: timedelta | None = KEY_LIFETIME,
-        http_client_only: bool = False,
+        service_clients_only: bool = False,
     ) -> Callable[[CallFunction[RequestT, ResultT]], ExternalActionHandler[RequestT, ResultT]]:
         """Implement an action that calls an outside system: `async def function(call, request)` returns the result.
 
@@ -307,9 +308,10 @@ class Service(Generic[S]):
             key_lifetime: How long the outside system remembers an idempotency key. A call in doubt is repeated for this
                 long after its first attempt, and then parked. Polls and `cancel_pending` have no such limit. Defaults
                 to a day. Pass None if all of the action's functions are always safe to repeat.
-            http_client_only: Pass True if the action and its try act only through clients from `http_client`. If all
-                of their requests were unsent or got 429, a compensation then drops the call. By default every failed
-                attempt is in doubt, so the call is made before it is compensated.
+            service_clients_only: Pass True if all of the action's functions act only through clients from
+                `http_client` and `grpc_client`. A call whose requests were all unsent or got 429 is then not in doubt:
+                `key_lifetime` does not limit its retries, and a compensation drops such an action. By default every
+                failed attempt is in doubt, so the call is made before it is compensated.
 
         Raises:
             ValueError: If the action belongs to another service, or is already implemented.
@@ -327,7 +329,7 @@ class Service(Generic[S]):
                 timeout_seconds,
                 options,
                 key_lifetime=key_lifetime,
-                http_client_only=http_client_only,
+                service_clients_only=service_clients_only,
                 concurrent_attempts=concurrent_attempts,
             )
         )
@@ -754,10 +756,29 @@ class Service(Generic[S]):
         self.registry.http_peers.add(peer)
         return self.resource(lambda context: context.http_client(peer, **options))
 
-    def grpc_client(self, peer: str) -> Resource[GrpcServiceClient]:
-        """Declare a gRPC client, with retries and a circuit breaker, for a service in the settings' `peers`."""
+    def grpc_client(
+        self,
+        peer: str,
+        *,
+        credentials: grpc.ChannelCredentials | None = None,
+        options: Sequence[tuple[str, Any]] = (),
+    ) -> Resource[GrpcServiceClient]:
+        """Declare a gRPC client with timeouts, retries for reads, a circuit breaker, a bulkhead and tracing.
+
+        The peer is a service of this system, or an outside server whose address is `grpcs://HOST:PORT` (TLS) or
+        `grpc://HOST:PORT` (plaintext). An outside server gets a channel with gRPC's defaults, and none of this
+        service's own credentials. `dockyard.resilience.GrpcServiceClient` says what a call raises.
+
+        Args:
+            peer: The name under which the settings' `peers` hold the address.
+            credentials: Only for `grpcs://`. Defaults to `grpc.ssl_channel_credentials()`.
+            options: Only for an outside server. gRPC's channel options, such as
+                `[("grpc.max_reconnect_backoff_ms", 5000)]`.
+        """
         self.registry.grpc_peers.add(peer)
-        return self.resource(lambda context: context.grpc_client(peer))
+        return self.resource(
+            lambda context: context.grpc_client(peer, credentials=credentials, options=options)
+        )
 
     def rate_limited(
         self, policy: RateLimit, key: str, is_replay: ReplayCheck | None = None

@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
 from dockyard.clock import Clock
-from dockyard.grpc.server import SERVER_ERRORS
+from dockyard.grpc.methods import SERVER_ERRORS
 from dockyard.telemetry import names
 from dockyard_cli.console.replicas import PENDING, Replica, ReplicaFinder
 

@@ -367,7 +367,8 @@ def _networks(system: System, specs: Sequence[ServiceSpec]) -> dict[str, frozens
 
 def _port_of(address: str) -> int:
     """Return the port of a URL or of a gRPC target. Like gRPC and HTTPS, it defaults to 443."""
-    url = urlsplit(address) if address.startswith(("http://", "https://")) else None
+    is_url = address.startswith(("http://", "https://", "grpc://", "grpcs://"))
+    url = urlsplit(address) if is_url else None
     port = re.search(r":(\d+)$", url.netloc if url else address)
     default_port = 80 if address.startswith("http://") else 443
     return int(port[1]) if port else default_port

@@ -1,13 +1,12 @@
 """The public gRPC API, with the same operations as the REST API."""
 
 import asyncio
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from dockyard import RecordedEvent
+from dockyard import RecordedEvent, UnavailableError
 from dockyard.auth import allow_anyone, allow_users
 from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
@@ -122,12 +121,22 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
             raise invalid_field_error("after_version", "must not be negative")
 
         order = await get_accessible_order(ID.check("order_id", request.order_id))
-        with stream_slot(), suppress(TimeoutError):  # Without `finished`, the client resumes.
-            async with asyncio.timeout(service.settings.watch_seconds + WRITE_GRACE_SECONDS):
-                async for event in follow_order(order.id, request.after_version):
-                    response = order_pb2.WatchOrderResponse(event=_to_history_event(event))
-                    await context.write(response)
-                await context.write(order_pb2.WatchOrderResponse(finished=True))
+        lifetime_seconds = service.settings.watch_seconds
+        ends_at = service.context.clock.monotonic() + lifetime_seconds
+
+        try:
+            with stream_slot():
+                async with asyncio.timeout(lifetime_seconds + WRITE_GRACE_SECONDS):
+                    async for event in follow_order(order.id, request.after_version):
+                        response = order_pb2.WatchOrderResponse(event=_to_history_event(event))
+                        await context.write(response)
+                    await context.write(order_pb2.WatchOrderResponse(finished=True))
+        except TimeoutError:
+            # The end of the stream's lifetime is normal. Without `finished`, the client resumes.
+            if service.context.clock.monotonic() < ends_at:
+                raise UnavailableError(
+                    "this replica is stopping; call again with `after_version`"
+                ) from None
 
     @allow_users()
     async def GetOrderTimeline(

@@ -210,10 +210,9 @@ class FallbackAvailabilityReader:
     async def _call_inventory(
         self, request: inventory_pb2.ListProductsRequest
     ) -> inventory_pb2.ListProductsResponse:
-        response: inventory_pb2.ListProductsResponse = await self._inventory.policy.attempt(
-            lambda: self._inventory.send(
-                self._stub.ListProducts, request, INVENTORY_TIMEOUT_SECONDS
-            )
+        # `send` makes one attempt. The cache answers sooner than the retries of `read` would.
+        response: inventory_pb2.ListProductsResponse = await self._inventory.send(
+            self._stub.ListProducts, request, INVENTORY_TIMEOUT_SECONDS
         )
         return response
 

@@ -4,7 +4,7 @@ import re
 from importlib import import_module
 from itertools import pairwise
 
-from dockyard.participant import servicer
+from dockyard.grpc.methods import COMMAND_STREAM
 from dockyard.telemetry import metrics
 from shop.service_names import SERVICE_NAMES
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
@@ -30,7 +30,7 @@ def test_dashboard_shows_participant_command_latency() -> None:
     patterns = re.findall(
         r'dockyard_grpc_call_duration_seconds_bucket{method=~\\"([^"\\]+)', dashboards
     )
-    assert any(re.fullmatch(pattern, servicer.METHOD) for pattern in patterns)
+    assert any(re.fullmatch(pattern, COMMAND_STREAM) for pattern in patterns)
 
 
 def test_every_alert_has_a_runbook() -> None:

@@ -278,7 +278,9 @@ async def test_call_is_parked_after_an_outage_that_outlasts_its_key(
     await rows(settings.database_url, EXPIRE_KEYS)
 
     async with Agency(airline).running(await without_backoff(settings)) as agency:
-        assert "the idempotency key of buy is older" in (await agency.until_dead_letter())["error"]
+        assert (
+            "the call of buy is in doubt and older" in (await agency.until_dead_letter())["error"]
+        )
     assert airline.calls == []
 
 

@@ -297,7 +297,7 @@ async def test_call_runs_an_action_without_a_saga(trips: Trips) -> None:
         ),
         (
             {"hotels": "http://127.0.0.1:1", "maps": "https://maps.example"},
-            "hotels must be the host:port",
+            "the address is an HTTP URL",
         ),
     ],
 )

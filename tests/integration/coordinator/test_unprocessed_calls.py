@@ -94,7 +94,7 @@ class Billing:
         form: str,
         attempts: list[Attempt],
         *,
-        http_client_only: bool = True,
+        service_clients_only: bool = True,
         outage_wait_seconds: float = 0,
         pivot: bool = False,
     ) -> None:
@@ -110,7 +110,7 @@ class Billing:
             attempts[:],
         )
         options: dict[str, Any] = {
-            "http_client_only": http_client_only,
+            "service_clients_only": service_clients_only,
             "timeout_seconds": WAIT_TIMEOUT_SECONDS,
         }
 
@@ -155,7 +155,7 @@ class Billing:
             await runner.cleanup()
 
 
-# The attempts, whether the function declares `http_client_only`, and whether the call is in doubt after them.
+# The attempts, whether the function declares `service_clients_only`, and whether the call is in doubt after them.
 CASES: dict[str, tuple[list[Attempt], bool, bool]] = {
     "refused": ([post(NOWHERE)], True, False),
     "429": ([post("/429")], True, False),
@@ -186,7 +186,7 @@ async def test_only_a_call_in_doubt_is_made_after_its_saga_has_given_up(
 ) -> None:
     monkeypatch.setattr("dockyard.saga.declaration.compiler.QUEUE_WAIT_SECONDS", 0)
     attempts, is_declared, is_in_doubt = CASES[case]
-    billing = Billing(form, attempts, http_client_only=is_declared)
+    billing = Billing(form, attempts, service_clients_only=is_declared)
     async with billing.running(settings, background_tasks=True) as trips:
         status = await billing.sagas.run(
             billing.saga, TripRequest(), wait_seconds=WAIT_TIMEOUT_SECONDS, key=None

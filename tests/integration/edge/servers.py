@@ -10,7 +10,8 @@ import httpx
 from starlette.types import ASGIApp
 
 from dockyard.grpc.client import create_channel
-from dockyard.grpc.server import MAX_REQUEST_BYTES, Authoriser, create_server
+from dockyard.grpc.methods import Authoriser
+from dockyard.grpc.server import MAX_REQUEST_BYTES, create_server
 from dockyard.http.server import HttpServer, HttpServerOptions
 from dockyard.network.sockets import GrpcServerConnectionOptions
 from dockyard.timeouts import FixedTimeouts

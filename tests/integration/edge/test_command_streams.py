@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, cast
+from typing import Any
 
 import grpc
 import pytest
@@ -22,11 +22,10 @@ from dockyard.errors import (
 )
 from dockyard.grpc import multiplexer as grpc_multiplexer
 from dockyard.grpc import server
-from dockyard.grpc.call_memory import CallMemory, GrpcMemoryLimiter
 from dockyard.grpc.client import create_channel
 from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.grpc.server import create_server
-from dockyard.grpc.stream_limits import MAX_STREAMS, GrpcStreamLimiter
+from dockyard.grpc.streams import MAX_STREAMS
 from dockyard.participant import servicer
 from dockyard.participant.action import Action
 from dockyard.participant.grpc_commands import MAX_COMMANDS
@@ -220,7 +219,7 @@ async def test_shutdown_finishes_commands_and_closes_idle_streams(hotels: EchoPa
         assert result_name(await slow) == "slow"
         done, _ = await asyncio.wait({stopping}, timeout=WAIT_TIMEOUT_SECONDS / 4)
         assert done
-        assert await watched.code() is grpc.StatusCode.OK
+        assert await watched.code() is grpc.StatusCode.DEADLINE_EXCEEDED
 
 
 async def send_until_rejected(multiplexer: GrpcCommandMultiplexer) -> None:
@@ -267,10 +266,8 @@ async def test_a_command_succeeds_after_the_network_reset_the_connection(
 async def test_unreachable_participant_is_unavailable() -> None:
     with closed_port() as port:
         async with create_channel(f"127.0.0.1:{port}") as peer:
-            assert (
-                type(await result_or_error(send_commands(make_multiplexer(peer), "a")))
-                is UnavailableError
-            )
+            with pytest.raises(UnavailableError, match="cannot connect to hotels"):
+                await execute(make_participant(peer), "a")
 
 
 async def test_clock_skew_is_measured_and_does_not_affect_commands() -> None:
@@ -379,61 +376,6 @@ async def test_server_applies_backpressure_to_a_client_that_does_not_read(
 async def test_large_result_set_is_split_across_messages(peer: grpc.aio.Channel) -> None:
     names = [f"a{number}" for number in range(MAX_COMMANDS)]
     assert await send_commands(make_multiplexer(peer), *names) == names
-
-
-async def test_stream_opened_during_shutdown_is_closed() -> None:
-    streams = GrpcStreamLimiter(lambda *_: _as_awaitable(True))
-    memory = GrpcMemoryLimiter(2**20, 2**10, WAIT_TIMEOUT_SECONDS)
-    streams.close()
-
-    async def listen(requests: AsyncIterator[Any], _: Any) -> None:
-        async for _request in requests:
-            pass
-
-    async def no_requests() -> AsyncIterator[Any]:
-        await asyncio.Event().wait()
-        yield
-
-    class FakeServicerContext:
-        def peer(self) -> str:
-            return "test-client"
-
-    async def admit(context: Any) -> CallMemory:
-        return memory.admit(context, None, 0, is_client_stream=True)
-
-    handler: Any = grpc.stream_stream_rpc_method_handler(cast("Any", listen))
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        await streams.wrap_handler("test", handler, admit)(no_requests(), FakeServicerContext())
-
-
-async def test_stream_whose_client_has_gone_ends_as_cancelled(hotels: EchoParticipant) -> None:
-    """Any other exception makes gRPC log an unexpected error."""
-    memory = GrpcMemoryLimiter(2**20, 2**10, WAIT_TIMEOUT_SECONDS)
-
-    async def requests() -> AsyncIterator[Any]:
-        yield participant_pb2.ExecuteRequest(commands=[command("a")])
-
-    class ClosedServicerContext:
-        def peer(self) -> str:
-            return "test-client"
-
-        async def write(self, response: Any) -> None:
-            raise grpc.aio.InternalError
-
-        send_initial_metadata = write
-
-    async def admit(context: Any) -> CallMemory:
-        return memory.admit(context, None, 0, is_client_stream=True)
-
-    async def execute(_: Any, context: Any) -> None:
-        await ParticipantServicer(hotels.execute, hotels.read_trail, CLOCK, 1.0).Execute(
-            requests(), context
-        )
-
-    handler: Any = grpc.stream_stream_rpc_method_handler(cast("Any", execute))
-    handle = GrpcStreamLimiter(lambda *_: _as_awaitable(True)).wrap_handler("test", handler, admit)
-    with pytest.raises(asyncio.CancelledError):
-        await handle(requests(), ClosedServicerContext())
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ from dockyard import Caller
 from dockyard.clock import SystemClock
 from dockyard.errors import (
     DockyardError,
+    GrpcRefusalError,
     InDoubtError,
     InvalidRequestError,
     OverloadedError,
@@ -32,7 +33,7 @@ from dockyard.grpc import server
 from dockyard.grpc.client import call_unary, create_channel
 from dockyard.grpc.errors import from_rpc_error
 from dockyard.grpc.server import MAX_MESSAGE_BYTES, MAX_REQUEST_BYTES, create_server
-from dockyard.grpc.stream_limits import MAX_STREAMS
+from dockyard.grpc.streams import MAX_STREAMS
 from dockyard.network.sockets import (
     MAX_CONNECTION_AGE_SECONDS,
     GrpcServerConnectionOptions,
@@ -142,7 +143,9 @@ def get_product(peer: grpc.aio.Channel) -> Callable[..., Any]:
 
 
 async def fetch_product(peer: grpc.aio.Channel, sku: str, seconds: float = 10) -> Response:
-    response: Response = await call_unary(get_product(peer), Request(sku=sku), seconds)
+    client = GrpcServiceClient("inventory", peer)
+    stub = client.stub(inventory_pb2_grpc.InventoryServiceStub)
+    response: Response = await client.send(stub.GetProduct, Request(sku=sku), seconds)
     return response
 
 
@@ -416,12 +419,12 @@ async def test_request_and_response_sizes_are_limited(peer: grpc.aio.Channel) ->
         await fetch_product(peer, "x" * (MAX_REQUEST_BYTES // 3))
 
 
-async def test_unknown_method_raises_invalid_request(peer: grpc.aio.Channel) -> None:
+async def test_unknown_method_is_a_refusal(peer: grpc.aio.Channel) -> None:
     await fetch_product(peer, "lamp")
     unknown: Any = peer.unary_unary(
         f"/{SERVICE}/Burn", request_serializer=Request.SerializeToString
     )
-    with pytest.raises(InvalidRequestError) as raised:
+    with pytest.raises(GrpcRefusalError) as raised:
         await call_unary(unknown, Request(), WAIT_TIMEOUT_SECONDS)
     assert raised.value.code == "grpc-unimplemented"
 
@@ -780,7 +783,7 @@ async def can_open_stream(peer: grpc.aio.Channel) -> bool:
 
 
 @pytest.mark.parametrize("cause", ["shutdown", "timeout"])
-async def test_a_stream_that_is_interrupted_in_its_first_write_ends_normally(cause: str) -> None:
+async def test_a_stream_that_is_interrupted_in_its_first_write_gets_its_status(cause: str) -> None:
     servers: list[grpc.aio.Server] = []
     writing = asyncio.Event()
 
@@ -802,5 +805,8 @@ async def test_a_stream_that_is_interrupted_in_its_first_write_ends_normally(cau
         call = cast(Any, peer.unary_stream(f"/{METHOD}"))(b"", timeout=WAIT_TIMEOUT_SECONDS)
         await writing.wait()
         if cause == "shutdown":
-            await servers[0].stop(5)
-        assert [message async for message in call] in ([], [b"first"])
+            await servers[0].stop(0.001)
+
+        with suppress(grpc.aio.AioRpcError):
+            assert [message async for message in call] in ([], [b"first"])
+        assert (await call.code() is grpc.StatusCode.OK) == (cause == "timeout")

@@ -15,6 +15,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.suspects import PARKED_LEVEL
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.registered_actions import ParticipantRuntime
+from dockyard.resilience import NotDeliveredError
 from tests.integration.participant import test_pending_actions as pending
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate
 from tests.integration.participant.test_external_actions import Replica, open_replica
@@ -142,6 +143,28 @@ async def test_a_call_with_an_expired_key_is_not_repeated(
     ]
     await visas.apply.recover()
     assert (len(visas.consulate.calls), await visas.send(operation, mode)) == (1, "done")
+
+
+@pytest.mark.parametrize("is_declared", [True, False])
+@pytest.mark.parametrize(
+    ("mode", "operation"), [(IMMEDIATE, UNDO), (RESERVE, UNDO), (RESERVE, CONFIRM)]
+)
+async def test_an_unsent_compensation_or_confirm_is_repeated_without_a_key(
+    url: str, mode: ExecutionMode, operation: Operation, is_declared: bool
+) -> None:
+    declared = {"key_lifetime": timedelta(0), "service_clients_only": is_declared}
+    async with open_replica(url, Consulate(), declared=declared) as visas:
+        for trip in ("unsent", "lost"):
+            await visas.send(DO, mode, trip=trip)
+            visas.consulate.errors_before.append(NotDeliveredError("cannot connect"))
+            assert await visas.send(operation, mode, trip=trip) != "done"
+
+        visas.consulate.errors_before.append(InDoubtError("the response was lost"))
+        await visas.send(operation, mode, trip="lost")
+        visas.consulate.errors_before.clear()
+
+        outcomes = [await visas.send(operation, mode, trip=trip) for trip in ("unsent", "lost")]
+        assert outcomes == ["done" if is_declared else "call-parked", "call-parked"]
 
 
 @pytest.mark.parametrize("mode", [IMMEDIATE, RESERVE])

@@ -5,7 +5,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import grpc
 import httpx
@@ -14,9 +13,10 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from dockyard.clock import SystemClock
 from dockyard.errors import StartupError, UnavailableError
-from dockyard.grpc.client import call_unary, create_channel
+from dockyard.grpc.client import create_channel
 from dockyard.network.certificates import CertificateStore
 from dockyard.network.sockets import channel_credentials
+from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.dev_ca import create_ca, issue_certificate
 from dockyard_cli.local.polling import wait_until
@@ -104,8 +104,9 @@ def service(tmp_path: Path) -> Iterator[MtlsServiceProcess]:
 
 
 async def check_health(peer: grpc.aio.Channel) -> None:
-    stub: Any = health_pb2_grpc.HealthStub(peer)
-    await call_unary(stub.Check, health_pb2.HealthCheckRequest(), WAIT_TIMEOUT_SECONDS)
+    client = GrpcServiceClient("shipping", peer)
+    stub = client.stub(health_pb2_grpc.HealthStub)
+    await client.send(stub.Check, health_pb2.HealthCheckRequest(), WAIT_TIMEOUT_SECONDS)
 
 
 async def is_served(port: int, credentials: grpc.ChannelCredentials) -> bool:

@@ -4,6 +4,7 @@ from tests.mutants.mutant import Mutant
 
 INTERNAL_PORT_TESTS = "tests/integration/auth/test_internal_port.py"
 MEMORY_TESTS = "tests/integration/edge/test_memory_limits.py"
+STREAM_TESTS = "tests/integration/edge/test_grpc_streams.py"
 TOKEN_CACHE_TESTS = "tests/unit/edge/test_token_cache.py"
 
 MUTANTS = (
@@ -32,10 +33,45 @@ MUTANTS = (
     ),
     Mutant(
         "gRPC streams are not authorised",
-        "libs/dockyard/grpc/server.py",
-        "if method not in HEALTH_CHECKS:",
-        "if method not in HEALTH_CHECKS and not is_client_stream:",
+        "libs/dockyard/grpc/methods.py",
+        "if self._name not in HEALTH_CHECKS:",
+        "if self._name not in HEALTH_CHECKS and not self._handler.request_streaming:",
         (f"{INTERNAL_PORT_TESTS}::test_pair_secret_identifies_the_service_and_its_role_decides",),
+    ),
+    Mutant(
+        "a cancelled stream of requests ends normally for its handler",
+        "libs/dockyard/grpc/streams.py",
+        "await self._raise_if_interrupted()",
+        "pass",
+        (f"{STREAM_TESTS}::test_an_interrupted_stream_of_requests_does_not_end_normally",),
+    ),
+    Mutant(
+        "a gRPC call that ignores its cancellation at a stop ends with OK",
+        "libs/dockyard/grpc/shutdown.py",
+        "if timeout.expired():\n            raise ServerStoppedError",
+        "if False:\n            raise ServerStoppedError",
+        (f"{STREAM_TESTS}::test_a_call_that_outlasts_the_drain_time_fails_in_doubt",),
+    ),
+    Mutant(
+        "a gRPC call gets no drain time",
+        "libs/dockyard/grpc/server.py",
+        "limits.after_drain.start(grace or 0)",
+        "limits.after_drain.start(0)",
+        (f"{STREAM_TESTS}::test_a_call_may_finish_during_the_drain_time",),
+    ),
+    Mutant(
+        "the requests of a gRPC stream are not validated",
+        "libs/dockyard/grpc/streams.py",
+        "self._validate(request)",
+        "pass",
+        (f"{STREAM_TESTS}::test_a_call_is_authorised_and_its_requests_are_validated",),
+    ),
+    Mutant(
+        "a gRPC stream's handler is no generator",
+        "libs/dockyard/grpc/methods.py",
+        "self._serve_as_generator if self._handler.response_streaming else self._serve",
+        "self._serve",
+        (f"{STREAM_TESTS}::test_a_call_works_under_the_opentelemetry_instrumentation",),
     ),
     Mutant(
         "an ID token is accepted if it has a `client_id`",

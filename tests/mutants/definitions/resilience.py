@@ -7,6 +7,7 @@ HTTP_LIMIT_TESTS = "tests/simulation/test_http_limits.py"
 CUSTOMER_LIMIT_TESTS = "tests/integration/order/test_customer_limits.py"
 LIMITER_OUTAGE_TESTS = "tests/integration/test_rate_limiter_outages.py"
 LIMITER_TIMEOUT_TESTS = "tests/unit/resilience/test_rate_limiter_timeouts.py"
+OUTSIDE_GRPC_TESTS = "tests/integration/test_outside_grpc.py"
 
 MUTANTS = (
     Mutant(
@@ -348,5 +349,111 @@ MUTANTS = (
         "if self._unreported_success not in {None, key}:",
         "if self._unreported_success is not None:",
         (f"{BREAKER_TESTS}::test_rare_requests_count_with_the_outcome_of_their_redirect",),
+    ),
+    Mutant(
+        "gRPC: a call starts before its channel is connected",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        "            await self.connect()\n",
+        "",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_call_that_was_not_sent_has_its_documented_effects",),
+    ),
+    Mutant(
+        "gRPC: a call that timed out after its start counts as not sent",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        "call.has_started = True",
+        "pass",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_timeout_is_in_doubt_only_if_the_call_has_started",),
+    ),
+    Mutant(
+        "gRPC: a refusal is retried and opens the breaker",
+        "libs/dockyard/grpc/errors.py",
+        "        grpc.StatusCode.FAILED_PRECONDITION,\n",
+        "",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_status_has_its_documented_effects",),
+    ),
+    Mutant(
+        "gRPC: a refusal that a handler does not catch is stored as its rejection",
+        "libs/dockyard/handlers/watchdog.py",
+        "except GrpcRefusalError as error:",
+        "except () as error:",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_refusal_of_a_lookup_is_not_the_answer_of_its_handler",),
+    ),
+    Mutant(
+        "gRPC: an overloaded server opens the breaker",
+        "libs/dockyard/resilience/breaker_call.py",
+        " or failure.code == GRPC_OVERLOADED",
+        "",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_status_has_its_documented_effects",),
+    ),
+    Mutant(
+        "gRPC: an outside server's details are believed",
+        "libs/dockyard/grpc/client.py",
+        "raise from_outside_error(error) from error",
+        "raise from_rpc_error(error) from error",
+        (f"{OUTSIDE_GRPC_TESTS}::test_what_a_server_says_about_its_own_calls_is_not_believed",),
+    ),
+    Mutant(
+        "gRPC: a server's request to wait is ignored",
+        "libs/dockyard/grpc/errors.py",
+        "code=code, retry_after_seconds=_parse_retry_delay(error))",
+        "code=code)",
+        (
+            f"{OUTSIDE_GRPC_TESTS}::test_a_read_is_not_retried_before_the_delay_that_the_server_asks_for",
+        ),
+    ),
+    Mutant(
+        "gRPC: an outside server gets the peer secret",
+        "libs/dockyard/context/service_context.py",
+        "() if is_outside else peer_metadata",
+        "peer_metadata",
+        (
+            f"{OUTSIDE_GRPC_TESTS}::test_an_outside_server_gets_the_trace_context_but_no_secret_baggage_or_priority",
+        ),
+    ),
+    Mutant(
+        "gRPC: an outside server gets the baggage",
+        "libs/dockyard/grpc/client.py",
+        "baggage.clear() if is_outside else None",
+        "None",
+        (
+            f"{OUTSIDE_GRPC_TESTS}::test_an_outside_server_gets_the_trace_context_but_no_secret_baggage_or_priority",
+        ),
+    ),
+    Mutant(
+        "gRPC: credentials for a plaintext channel are ignored",
+        "libs/dockyard/grpc/client.py",
+        "    if credentials is not None:\n",
+        "    if False:\n",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_service_does_not_start_with_an_unusable_client",),
+    ),
+    Mutant(
+        "gRPC: a write bypasses the breaker and the bulkhead",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        "            return await self.policy.call(\n",
+        "            return await attempt()\n            await self.policy.call(\n",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_write_passes_the_bulkhead_and_the_breaker_exactly_once",),
+    ),
+    Mutant(
+        "gRPC: writes with one idempotency key each count for the breaker",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        'dict(metadata).get("idempotency-key")',
+        "None",
+        (f"{OUTSIDE_GRPC_TESTS}::test_a_write_passes_the_bulkhead_and_the_breaker_exactly_once",),
+    ),
+    Mutant(
+        "an open breaker stops a compensation that a job repeats",
+        "libs/dockyard/participant/external/calls.py",
+        "metadata = replace(metadata, priority=Priority.CRITICAL)",
+        "pass",
+        (
+            f"{OUTSIDE_GRPC_TESTS}::test_a_later_phase_passes_an_open_breaker_also_when_a_job_repeats_it",
+        ),
+    ),
+    Mutant(
+        "an open breaker stops Resolve and Wake",
+        "libs/dockyard/participant/termination.py",
+        "RequestMetadata(priority=Priority.CRITICAL)",
+        "RequestMetadata()",
+        (f"{OUTSIDE_GRPC_TESTS}::test_resolve_and_wake_pass_an_open_breaker",),
     ),
 )

@@ -17,6 +17,7 @@ WAITING_MODEL = (
 )
 ONCE_ONLY = "tests/once_only/test_sweep.py::test_a_fault_at_any_point_leaves_each_effect_once"
 BATCHES = "tests/integration/coordinator/test_batches.py"
+GRPC_STEPS = "tests/integration/coordinator/test_grpc_steps.py"
 
 MUTANTS = (
     Mutant(
@@ -489,5 +490,54 @@ MUTANTS = (
         "if step.is_unprocessed and",
         "if False and",
         ("tests/once_only/test_sweep.py::test_a_call_that_only_got_429_is_dropped",),
+    ),
+    Mutant(
+        "outside call: a gRPC call behind an open breaker is in doubt",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        "raise self._not_delivered_error(error) from error",
+        "raise",
+        (f"{GRPC_STEPS}::test_a_call_that_was_not_sent_needs_no_idempotency_key",),
+    ),
+    Mutant(
+        "outside call: a peer's rejection rejects a step that has had an effect",
+        "libs/dockyard/resilience/grpc_service_client.py",
+        "if not is_in_outside_call():",
+        "if True:",
+        (f"{GRPC_STEPS}::test_a_refusal_after_a_charge_does_not_reject_the_step",),
+    ),
+    Mutant(
+        "outside call: a gRPC outage uses up a step's attempts",
+        "libs/dockyard/participant/external/failures.py",
+        "if is_grpc_failure(error) and (",
+        "if False and (",
+        (f"{GRPC_STEPS}::test_an_outage_is_waited_out_without_using_up_attempts",),
+    ),
+    Mutant(
+        "outside call: a step retries its parked call",
+        "libs/dockyard/saga/steps/invoker.py",
+        "is_parked=_is_call_parked(error)",
+        "is_parked=False",
+        (f"{GRPC_STEPS}::test_a_parked_pivot_parks_its_saga_at_once_until_the_call_is_resolved",),
+    ),
+    Mutant(
+        "outside call: a compensation retries its parked call",
+        "libs/dockyard/saga/steps/invoker.py",
+        "wait_seconds, _is_call_parked(error)",
+        "wait_seconds, False",
+        (f"{GRPC_STEPS}::test_a_parked_step_is_compensated_once_the_call_is_resolved",),
+    ),
+    Mutant(
+        "outside call: a resumed step's call still counts as parked",
+        "libs/dockyard/saga/state_machine.py",
+        "            call_parked=False,\n",
+        "",
+        (f"{STATE_MACHINE}::test_parked_call_parks_the_saga_until_it_is_resumed",),
+    ),
+    Mutant(
+        "outside call: a resumed compensation's call still counts as parked",
+        "libs/dockyard/saga/state_machine.py",
+        "undo_failures=0, undo_call_parked=False",
+        "undo_failures=0",
+        (f"{STATE_MACHINE}::test_parked_call_parks_the_saga_until_it_is_resumed",),
     ),
 )

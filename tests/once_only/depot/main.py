@@ -72,7 +72,7 @@ store.cancel(appending("cancel"))
     contracts.CHARGE,
     timeout_seconds=CALL_TIMEOUT_SECONDS,
     group_commit=GROUP_COMMIT,
-    http_client_only=True,
+    service_clients_only=True,
 )
 async def charge(call: ExternalCall, work: Work) -> Work:
     accept(work)

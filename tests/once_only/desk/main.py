@@ -120,7 +120,7 @@ def add_step(saga: Saga[Order], shape: Shape, name: str) -> None:
         if kind is Kind.LOCAL and name in shape.steps_before:
             local.compensate(undo_locally)
     elif kind is Kind.OUTSIDE:
-        external = saga.external(pivot=is_pivot, http_client_only=True, **options)(do_outside)
+        external = saga.external(pivot=is_pivot, service_clients_only=True, **options)(do_outside)
         if name in shape.steps_before:
             external.compensate(undo_outside)
     elif kind is Kind.ITEMS:

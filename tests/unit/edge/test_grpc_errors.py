@@ -11,6 +11,7 @@ from grpc_status import rpc_status
 from dockyard.errors import (
     ConflictError,
     DockyardError,
+    GrpcRefusalError,
     IdempotencyKeyReusedError,
     InDoubtError,
     InvalidRequestError,
@@ -40,6 +41,7 @@ EXPECTED_CODES = {
     OverloadedError: code_pb2.RESOURCE_EXHAUSTED,
     LockTimeoutError: code_pb2.UNAVAILABLE,
     InDoubtError: code_pb2.DEADLINE_EXCEEDED,
+    GrpcRefusalError: code_pb2.INTERNAL,
     DockyardError: code_pb2.INTERNAL,
 }
 
@@ -62,7 +64,8 @@ def test_every_error_has_a_grpc_status_code() -> None:
 
 
 @pytest.mark.parametrize(
-    "error_class", [error_class for error_class in WIRE_KINDS if error_class is not DockyardError]
+    "error_class",
+    [error_class for error_class, kind in WIRE_KINDS.items() if kind.name != "internal"],
 )
 def test_error_round_trips_through_grpc_status(error_class: type[DockyardError]) -> None:
     error = error_class(
@@ -132,8 +135,7 @@ def test_long_message_is_truncated_to_fit_the_header_limit(character: str) -> No
             grpc.StatusCode.RESOURCE_EXHAUSTED,
             "CLIENT: Received message larger than max (5000000 vs. 4194304)",
         ),
-        (grpc.StatusCode.ABORTED, ""),
-        (grpc.StatusCode.FAILED_PRECONDITION, ""),
+        (grpc.StatusCode.UNAVAILABLE, "failed to connect to all addresses"),
     ],
 )
 def test_a_call_that_may_have_arrived_is_in_doubt(code: grpc.StatusCode, message: str) -> None:
@@ -143,13 +145,7 @@ def test_a_call_that_may_have_arrived_is_in_doubt(code: grpc.StatusCode, message
 @pytest.mark.parametrize("code", list(grpc.StatusCode))
 def test_every_status_without_details_maps_to_an_error(code: grpc.StatusCode) -> None:
     error = from_rpc_error(bare_rpc_error(code, "failed"))
-    assert type(error) in {
-        InvalidRequestError,
-        NotFoundError,
-        UnauthenticatedError,
-        PermissionDeniedError,
-        InDoubtError,
-    }
+    assert type(error) in {GrpcRefusalError, InDoubtError}
     assert error.code == f"grpc-{code.name.lower().replace('_', '-')}" and error.message == "failed"
 
 
@@ -167,7 +163,7 @@ def test_details_from_another_domain_are_ignored() -> None:
         reason="QUOTA", domain="googleapis.com", metadata={"kind": "rejected"}
     )
     status.details[0].Pack(info)
-    assert type(from_rpc_error(rpc_error_from(status))) is InDoubtError
+    assert type(from_rpc_error(rpc_error_from(status))) is GrpcRefusalError
 
 
 def test_unknown_error_kind_is_in_doubt() -> None:

@@ -22,6 +22,7 @@ EXPECTED_STATUSES = {
     "OverloadedError": 429,
     "LockTimeoutError": 503,
     "InDoubtError": 504,
+    "GrpcRefusalError": 500,
     "DockyardError": 500,
 }
 

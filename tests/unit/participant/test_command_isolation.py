@@ -18,7 +18,7 @@ from dockyard.errors import (
 )
 from dockyard.grpc import multiplexer
 from dockyard.grpc.server import MAX_BATCH_REQUEST_BYTES
-from dockyard.grpc.stream_limits import MAX_STREAMS
+from dockyard.grpc.streams import MAX_STREAMS
 from dockyard.participant.action import Action
 from dockyard.participant.grpc_commands import ActionDispatcher
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer

@@ -1,6 +1,7 @@
 """Tests of the policy for calls to another service: circuit breaker, bulkhead, retries, deadlines and hedging."""
 
 import asyncio
+import math
 
 import pytest
 
@@ -70,7 +71,9 @@ async def outcome(
 ) -> int | str:
     with use_request_metadata(request):
         try:
-            return await policy.attempt(bank.balance)
+            return await policy.call(
+                bank.balance, idempotent=False, max_attempts=1, timeout_seconds=math.inf
+            )
         except DockyardError as error:
             return f"{type(error).__name__} {error.code}"
 

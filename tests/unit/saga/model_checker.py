@@ -1,7 +1,7 @@
 """Model checker that explores every execution of a small saga and checks its invariants.
 
 It covers every result of every call, crashes, a competing coordinator, cancel requests, delayed commands, rejections
-that were not stored, and admin actions on a parked saga.
+that were not stored, parked outside calls, and admin actions on a parked saga.
 
 A node of the state graph consists of the durable log, the memory of each running coordinator, and the state of each
 participant. Coordinators follow the saga state machine, and participants follow the idempotency barrier's contract. A
@@ -92,6 +92,7 @@ class FaultBudget(NamedTuple):
     forced: int = 0
     outages: int = 0
     unstored_rejections: int = 0
+    parked_calls: int = 0
 
 
 NO_FAULTS = FaultBudget()
@@ -209,6 +210,10 @@ class SagaModelChecker:
                         if not budget.unstored_rejections:
                             continue
                         budget = budget._replace(unstored_rejections=budget.unstored_rejections - 1)
+                    if isinstance(entry, StepFailed | UndoFailed) and entry.is_parked:
+                        if not budget.parked_calls:
+                            continue
+                        budget = budget._replace(parked_calls=budget.parked_calls - 1)
                     if self._is_outage(coordinator, entry):
                         if not budget.outages:
                             continue
@@ -342,6 +347,10 @@ class SagaModelChecker:
                 yield participants, lost
                 yield undone, msgspec.structs.replace(lost, kind=FaultKind.NO_RESPONSE)
                 yield participants, msgspec.structs.replace(lost, kind=FaultKind.UNAVAILABLE)
+                if self.budget.parked_calls:
+                    parked_undo = msgspec.structs.replace(lost, is_parked=True)
+                    yield undone, parked_undo
+                    yield participants, parked_undo
             return
         in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no response")
         for done in self._do(participants, index):
@@ -356,10 +365,11 @@ class SagaModelChecker:
                 StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "closed"),
             )
             yield participants, StepRejected(action.step, UNSTORED, "no")
-            yield (
-                _replace_item(participants, index, participants[index]._replace(late=True)),
-                in_doubt,
-            )
+
+            delayed = _replace_item(participants, index, participants[index]._replace(late=True))
+            yield delayed, in_doubt
+            if self.budget.parked_calls:
+                yield delayed, msgspec.structs.replace(in_doubt, is_parked=True)
 
     def _do(
         self, participants: ModelledParticipantStates, index: int

@@ -99,6 +99,7 @@ QUICK_CASES = [
     (NO_PIVOT, FaultBudget(crashes=1, cancels=1)),
     (SHORT, FaultBudget(crashes=1, unstored_rejections=1)),
     (NO_COMPENSATION, FaultBudget(crashes=1, skips=1, unstored_rejections=1)),
+    (SHORT, FaultBudget(resumes=1, parked_calls=1)),
 ]
 SWEEP_CASES = [
     (CONTINUING, FaultBudget(rivals=1, cancels=1)),
@@ -121,6 +122,7 @@ SWEEP_CASES = [
     (SHORT, FaultBudget(cancels=1, resumes=1, unstored_rejections=2)),
     (PARALLEL, FaultBudget(crashes=1, unstored_rejections=1)),
     (NO_COMPENSATION, FaultBudget(cancels=1, resumes=1, forced=1, unstored_rejections=2)),
+    (SHORT, FaultBudget(crashes=1, cancels=1, skips=1, parked_calls=1)),
 ]
 
 

@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from dockyard.jobs.retry_rule import RetryPolicy
-from dockyard.saga.declaration.definition import SagaPlan, Step
+from dockyard.saga.declaration.definition import SagaPlan, Step, StepKind
 from dockyard.saga.log.entries import (
     AnyLogEntry,
     BaseLogEntry,
@@ -381,6 +381,85 @@ def test_compensation_uses_its_own_retry_policy_then_parks() -> None:
     assert instructions_after(*log, saga=saga) == (
         WriteLogInstruction(Parked("compensation of deduct failed 2 times: closed")),
     )
+
+
+def test_parked_call_uses_up_the_attempts_before_the_pivot_even_in_an_outage() -> None:
+    parked = StepFailed(
+        "charge", 1, FaultKind.IN_DOUBT, "parked", awaits_recovery=True, is_parked=True
+    )
+    log: SagaLogEntries = [Started(), StepDone("deduct"), parked]
+    decision = UndoDecided("charge", "in-doubt", "parked")
+
+    assert instructions_after(*log) == (WriteLogInstruction(decision),)
+    assert instructions_after(*log, decision) == (UndoStepInstruction("charge", 1, 0),)
+
+
+@pytest.mark.parametrize(
+    ("log", "reason", "resumed"),
+    [
+        (
+            [*COMMITTING, StepFailed("confirm", 1, FaultKind.IN_DOUBT, "parked", is_parked=True)],
+            "step confirm cannot continue: parked",
+            DoStepInstruction("confirm", 1, 0),
+        ),
+        (
+            [
+                Started(),
+                StepDone("deduct"),
+                UndoDecided("charge", "declined", ""),
+                UndoFailed("deduct", 1, "parked", is_parked=True),
+            ],
+            "compensation of deduct cannot continue: parked",
+            UndoStepInstruction("deduct", 1, 0),
+        ),
+    ],
+    ids=["pivot", "compensation"],
+)
+def test_parked_call_parks_the_saga_until_it_is_resumed(
+    log: SagaLogEntries, reason: str, resumed: object
+) -> None:
+    assert instructions_after(*log) == (WriteLogInstruction(Parked(reason)),)
+    assert instructions_after(*log, Parked(reason), Resumed("ops", "resolved")) == (resumed,)
+
+
+@pytest.mark.parametrize("answer", [StepDone("text"), StepPending("text", "queued", NOON)])
+def test_parked_call_parks_the_saga_only_after_a_parallel_step_has_answered(
+    answer: AnyLogEntry,
+) -> None:
+    both = [step(name, StepKind.RETRIABLE, group="notify") for name in ("mail", "text")]
+    saga = SagaPlan("checkout", (pivot("confirm"), *both))
+    log: SagaLogEntries = [
+        Started(),
+        PivotDecided("confirm"),
+        StepDone("confirm"),
+        StepFailed("mail", 1, FaultKind.IN_DOUBT, "parked", is_parked=True),
+        StepFailed("text", 1, FaultKind.UNAVAILABLE, "restarting"),
+    ]
+
+    (retry,) = next_instructions(saga, fold(log))
+    assert isinstance(retry, DoStepInstruction) and retry.step == "text"
+
+    parked = WriteLogInstruction(Parked("step mail cannot continue: parked"))
+    assert next_instructions(saga, fold([*log, answer])) == (parked,)
+
+
+def test_parked_call_parks_the_saga_only_after_a_parallel_compensation() -> None:
+    both = [step(name, group="reserve") for name in ("charge", "deduct")]
+    saga = SagaPlan("checkout", (*both, step("ship")))
+    log: SagaLogEntries = [
+        Started(),
+        StepDone("charge"),
+        StepDone("deduct"),
+        UndoDecided("ship", "no-courier", ""),
+        UndoFailed("charge", 1, "parked", is_parked=True),
+        UndoFailed("deduct", 1, "restarting", FaultKind.UNAVAILABLE),
+    ]
+
+    (retry,) = next_instructions(saga, fold(log))
+    assert isinstance(retry, UndoStepInstruction) and retry.step == "deduct"
+
+    parked = WriteLogInstruction(Parked("compensation of charge cannot continue: parked"))
+    assert next_instructions(saga, fold([*log, UndoDone("deduct")])) == (parked,)
 
 
 def test_resumed_compensation_still_covers_an_in_doubt_step() -> None:

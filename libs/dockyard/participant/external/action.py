@@ -48,7 +48,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     ```python
     consulate = service.http_client("consulate")
 
-    @service.external_action(APPLY_FOR_VISA, http_client_only=True)
+    @service.external_action(APPLY_FOR_VISA, service_clients_only=True)
     async def apply(call: ExternalCall, request: VisaRequest) -> Visa:
         headers = {"Idempotency-Key": call.idempotency_key}
         response = await consulate().post("/visas", json=request.model_dump(), headers=headers)
@@ -69,8 +69,8 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     compensated, so a compensation always receives a result. A call that keeps failing is parked as a dead letter, for
     an operator to retry or resolve: after `CALL_PARK_AFTER_SECONDS`, or, in an outage, once its key has expired.
     A call in doubt whose first attempt is older than `key_lifetime` is parked instead of being repeated.
-    A compensation drops an action that was certainly never processed (see `http_client_only`): the `after` hook gets
-    a `RejectedError` with the code `call-had-no-effect`, and so does any later attempt.
+    A compensation drops an action that was certainly never processed (see `service_clients_only`): the `after` hook
+    gets a `RejectedError` with the code `call-had-no-effect`, and so does any later attempt.
 
     By default a call has one attempt at a time, across all replicas. After a crash, the next one therefore begins only
     when the timeout of the interrupted attempt and five more seconds have passed.
@@ -102,7 +102,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
         options: HandlerOptions,
         *,
         key_lifetime: timedelta | None,
-        http_client_only: bool,
+        service_clients_only: bool,
         concurrent_attempts: bool = False,
     ) -> None:
         super().__init__(get_context, action, function, labels, options)
@@ -116,7 +116,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
             self.find_purged_result,
             concurrent_attempts,
             key_lifetime,
-            http_client_only,
+            service_clients_only,
         )
         declare_failpoints(*call_failpoints(action.participant))
 

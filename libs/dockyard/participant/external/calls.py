@@ -42,7 +42,7 @@ from dockyard.participant.external.functions import (
     identify_call,
 )
 from dockyard.participant.external.pending import check_pending
-from dockyard.participant.external.plan import FORWARD_KINDS, CallKind
+from dockyard.participant.external.plan import KINDS_WITH_OWN_KEY, CallKind
 from dockyard.participant.external.transactions import (
     Answer,
     AttemptRunning,
@@ -53,7 +53,12 @@ from dockyard.participant.external.transactions import (
 )
 from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.process.failpoints import failpoint
-from dockyard.request.metadata import collect_failed_attempts, current_request, use_request_metadata
+from dockyard.request.metadata import (
+    Priority,
+    collect_failed_attempts,
+    current_request,
+    use_request_metadata,
+)
 from dockyard.resilience.failure_classification import CALL_FAILED, throttled_error
 from dockyard.telemetry.tracing import use_context
 
@@ -382,7 +387,7 @@ class ExternalExecutor:
         key_seconds = self.functions.key_seconds_left(call)
         if key_seconds <= 0:
             raise NotRepeatableError(
-                f"the idempotency key of {name} is older than its `key_lifetime`, so a retry could take effect twice:"
+                f"the call of {name} is in doubt and older than its `key_lifetime`, so a retry could take effect twice:"
                 " look the call up in the outside system, and use `dockyard dead-letters resolve`"
             )
 
@@ -392,8 +397,11 @@ class ExternalExecutor:
         metadata = replace(
             current_request(), deadline=deadline_at, step_timeout_seconds=step_seconds
         )
+        if command.operation is not Operation.DO:
+            # A confirm or a compensation bypasses the circuit breaker, also when a job repeats it.
+            metadata = replace(metadata, priority=Priority.CRITICAL)
 
-        is_watched = self.functions.http_client_only and call.kind in FORWARD_KINDS
+        is_watched = self.functions.service_clients_only and call.kind in KINDS_WITH_OWN_KEY
         self._calls_in_flight += 1
         try:
             with (
@@ -401,12 +409,12 @@ class ExternalExecutor:
                 watching_requests(
                     name,
                     command.transaction_id,
-                    http_client_only=is_watched,
+                    service_clients_only=is_watched,
                     is_in_doubt=call.is_in_doubt,
                 ) as requests,
             ):
                 requests.can_be_aborted = (
-                    is_watched and bool(command.coordinator) and not call.is_in_doubt
+                    is_watched and call.is_unprocessed and bool(command.coordinator)
                 )
                 argument = decode_argument(command, call.kind, call.argument)
 
@@ -432,7 +440,7 @@ def call_failpoints(service: str) -> tuple[str, str]:
 
 
 def _parked_error(action: str) -> InDoubtError:
-    """Return the error for a command whose call is parked. It has no retry delay, so a saga counts it and parks too."""
+    """Return the error for a command whose call is parked. A saga then makes no further attempt."""
     return InDoubtError(
         f"the outside call of {action} is parked for an operator: see `dockyard dead-letters list`",
         code=NotRepeatableError.default_code,

@@ -16,13 +16,14 @@ from dockyard.errors import (
     format_error,
     list_errors,
 )
-from dockyard.http.client_errors import HttpInDoubtError, HttpNotDeliveredError
-from dockyard.request.sent_requests import SentRequests, track_requests
+from dockyard.http.client_errors import HttpInDoubtError
+from dockyard.request.sent_requests import NotDeliveredError, SentRequests, track_requests
 from dockyard.resilience.failure_classification import (
     CALL_FAILED,
     EARLIER_ATTEMPT_IN_DOUBT,
     as_transient,
     describe_without_text,
+    is_grpc_failure,
     requested_wait_seconds,
     throttled_error,
     to_outage,
@@ -44,14 +45,14 @@ class FailedBeforeRequestError(NotProcessedError):
 
 @contextmanager
 def watching_requests(
-    name: str, transaction_id: str, *, http_client_only: bool, is_in_doubt: bool
+    name: str, transaction_id: str, *, service_clients_only: bool, is_in_doubt: bool
 ) -> Iterator[SentRequests]:
     """Watch the requests of one attempt of the function `name`, and convert its error if they prove it harmless.
 
     Args:
         name: For messages.
         transaction_id: For the log.
-        http_client_only: True if the function has no effect but its requests. Otherwise they prove nothing.
+        service_clients_only: True if the function has no effect but its requests. Otherwise they prove nothing.
         is_in_doubt: True if an earlier attempt may have had an effect.
 
     Raises:
@@ -63,7 +64,7 @@ def watching_requests(
             yield requests
         except Exception as error:
             errors = [item for item in list_errors(error) if not _is_not_processed(item)]
-            is_unprocessed = http_client_only and not requests.tasks
+            is_unprocessed = service_clients_only and not requests.tasks
             if is_unprocessed and not errors:
                 requests.is_closed = True
                 cause = _to_dockyard_error(max(list_errors(error), key=requested_wait_seconds))
@@ -85,7 +86,7 @@ def watching_requests(
             is_rejected = errors and not failures
             if not (is_rejected and isinstance(error, ExceptionGroup)):
                 raise
-            if http_client_only and not is_in_doubt and requests.are_all_rejected:
+            if service_clients_only and not is_in_doubt and requests.are_all_rejected:
                 requests.is_closed = True
                 raise errors[0] from error
             raise ManualActionRequiredError(
@@ -112,6 +113,8 @@ def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
         got_no_response = error.code in {InDoubtError.default_code, "deadline-exceeded"}
         if isinstance(error, HttpInDoubtError) and got_no_response:  # As in an outage.
             raise InDoubtError(error.message, code=CALL_FAILED) from error
+        if is_grpc_failure(error) and (outage := to_outage(error)):  # As for an HTTP status.
+            raise outage from error
         if isinstance(error, InDoubtError):
             raise
 
@@ -134,9 +137,9 @@ def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
 
 
 def _is_not_processed(error: BaseException) -> bool:
-    """Return whether an error is the framework's HTTP client's report of a request without an effect."""
+    """Return whether an error is the report of a request without an effect, by one of the framework's clients."""
     if not isinstance(error, httpx.HTTPStatusError):
-        return isinstance(error, HttpNotDeliveredError)
+        return isinstance(error, NotDeliveredError)
 
     is_from_our_client = EARLIER_ATTEMPT_IN_DOUBT in error.response.extensions
     return is_from_our_client and error.response.status_code == httpx.codes.TOO_MANY_REQUESTS

@@ -17,7 +17,7 @@ from dockyard.idempotency.results import StoredResult
 from dockyard.participant.action import Action
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.external.call_table import UnfinishedCall
-from dockyard.participant.external.plan import CallKind
+from dockyard.participant.external.plan import KINDS_WITH_OWN_KEY, CallKind
 from dockyard.transaction import Transaction
 
 T = TypeVar("T")
@@ -128,7 +128,7 @@ class DeclaredFunctions:
         find_purged_result: Rebuilds the action's result after its idempotency record was purged.
         concurrent_attempts: True if a call may be repeated while an earlier attempt may be in flight.
         key_lifetime: How long after its first attempt a call may be repeated. None for no limit.
-        http_client_only: True if the action and its try have no effect but their requests through `http_client`.
+        service_clients_only: True if the functions have no effect but the requests of the service's clients.
         prefetch: Loads the rows for the hooks of a group.
         on_pending: The hook that commits with the first pending answer.
     """
@@ -140,7 +140,7 @@ class DeclaredFunctions:
     find_purged_result: Callable[[Transaction], Awaitable[StoredResult]]
     concurrent_attempts: bool
     key_lifetime: timedelta | None
-    http_client_only: bool
+    service_clients_only: bool
     prefetch: PrefetchFunction[tuple[str, str]] | None = None
     on_pending: Hook[PendingError] | None = None
 
@@ -166,8 +166,9 @@ class DeclaredFunctions:
         return self.key_lifetime is not None and CallKind.POLL not in self.by_kind
 
     def key_seconds_left(self, call: UnfinishedCall) -> float:
-        """Return for how much longer a call may be repeated. A poll and an unprocessed action have no limit."""
-        if self.key_lifetime is None or call.kind is CallKind.POLL or call.is_unprocessed:
+        """Return for how much longer a call may be repeated. A poll and an unprocessed call have no limit."""
+        is_unprocessed = call.kind in KINDS_WITH_OWN_KEY and not call.is_in_doubt
+        if self.key_lifetime is None or call.kind is CallKind.POLL or is_unprocessed:
             return math.inf
         return self.key_lifetime.total_seconds() - call.key_age_seconds
 

@@ -27,6 +27,8 @@ class CallKind(StrEnum):
 
 
 FORWARD_KINDS = frozenset({CallKind.EXECUTE, CallKind.TRY})
+# The calls that have an idempotency key of their own. Its lifetime matters only once an attempt is in doubt.
+KINDS_WITH_OWN_KEY = FORWARD_KINDS | {CallKind.COMPENSATE, CallKind.CONFIRM, CallKind.CANCEL}
 
 
 class ActionStatus(Enum):

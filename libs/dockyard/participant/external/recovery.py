@@ -48,7 +48,7 @@ def declare_recovery(context: FrameworkContext, executor: ExternalExecutor) -> N
 
         is_in_flight = call.attempt_age_seconds < executor.functions.max_attempt_seconds
         may_be_dropped = (
-            executor.functions.http_client_only
+            executor.functions.service_clients_only
             and call.kind in FORWARD_KINDS
             and not call.is_pending
         )

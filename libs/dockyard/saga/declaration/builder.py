@@ -584,7 +584,7 @@ class Saga(Generic[InputT]):
         retry: RetryPolicy | None = None,
         timeout_seconds: float = TIMEOUT_SECONDS,
         key_lifetime: timedelta | None = KEY_LIFETIME,
-        http_client_only: bool = False,
+        service_clients_only: bool = False,
         continue_if_rejected: bool = False,
         since: int = 1,
         until: int | None = None,
@@ -608,8 +608,9 @@ class Saga(Generic[InputT]):
             retry: Replaces the saga's retry policy for this step.
             timeout_seconds: The deadline of each call of the function or its compensation.
             key_lifetime: How long the outside system remembers a key. See `Service.external_action`. Defaults to a day.
-            http_client_only: Pass True if the function acts only through clients from `Service.http_client`. If all of
-                its requests were unsent or got 429, a failing saga then neither repeats nor compensates the step.
+            service_clients_only: Pass True if the function and its compensation act only through clients from
+                `Service.http_client` and `Service.grpc_client`. If all of the step's requests were unsent or got 429,
+                a failing saga then neither repeats nor compensates it. See `Service.external_action`.
             continue_if_rejected: Treat a rejection as a result. See `step`.
             since: The first version of the saga that has this step. See `step`.
             until: The last one.
@@ -618,7 +619,9 @@ class Saga(Generic[InputT]):
         def declare(function: ExternalFunction[InputT, ResultT]) -> ExternalStep[InputT, ResultT]:
             kind = self._next_kind(pivot=pivot)
             step = self._external_step(function, name, kind, timeout_seconds)
-            step = replace(step, key_lifetime=key_lifetime, http_client_only=http_client_only)
+            step = replace(
+                step, key_lifetime=key_lifetime, service_clients_only=service_clients_only
+            )
             step = replace(
                 step, continues_if_rejected=continue_if_rejected, since=since, until=until
             )

@@ -248,7 +248,7 @@ class Step:
         cancel_pending: For an external step, the application's function that cancels its pending call.
         poll: For an external step, the application's function that reads the state of its pending call.
         key_lifetime: For an external step, how long a call may be repeated. None for no limit.
-        http_client_only: For an external step, true if it has no effect but its requests through `http_client`.
+        service_clients_only: For an external step, true if it has no effect but the requests of the service's clients.
         continues_if_rejected: True if a stored rejection is the step's result, and not the saga's failure.
         since: The first version of the saga that has the step.
         until: The last one, or None.
@@ -272,7 +272,7 @@ class Step:
     cancel_pending: Callable[..., Awaitable[None]] | None = None
     poll: Callable[..., Awaitable[Any]] | None = None
     key_lifetime: timedelta | None = None
-    http_client_only: bool = False
+    service_clients_only: bool = False
     continues_if_rejected: bool = False
     since: int = 1
     until: int | None = None

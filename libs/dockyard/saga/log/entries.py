@@ -147,7 +147,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     waits for a participant's queue or next release. The attempt then does not count towards the retry limit, unless
     it `is_own_failure`. `wait_seconds` is positive if the participant or an outside system has asked for a pause.
     `is_bug` is true if the step's code has raised an unexpected exception, which `message` names. The step `gives_up`
-    if waiting longer would outlast the saga's limit.
+    if waiting longer would outlast the saga's limit. If its outside call `is_parked`, it has no attempts left.
     """
 
     step: str
@@ -158,6 +158,7 @@ class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
     wait_seconds: float = 0.0
     is_bug: bool = False
     gives_up: bool = False
+    is_parked: bool = False
 
     @property
     def is_own_failure(self) -> bool:
@@ -194,13 +195,17 @@ class UndoDone(BaseLogEntry, frozen=True, tag="UndoDone"):
 
 
 class UndoFailed(BaseLogEntry, frozen=True, tag="UndoFailed"):
-    """A saga log entry recording that an attempt of a step's compensation failed and may be retried."""
+    """A saga log entry recording that an attempt of a step's compensation failed.
+
+    The compensation may be retried, unless its outside call, or that of its action, `is_parked`.
+    """
 
     step: str
     attempt: int
     message: str
     kind: FaultKind = FaultKind.IN_DOUBT
     wait_seconds: float = 0.0
+    is_parked: bool = False
 
     @property
     def is_own_failure(self) -> bool:

@@ -315,6 +315,8 @@ class _CommandStreams:
     async def send(
         self, commands: Sequence[participant_pb2.Command], timeout_seconds: float
     ) -> Sequence[Any]:
+        timeout_seconds -= await self._connect(timeout_seconds)
+
         sent_at_ms = self._clock.unix_ms()
         is_action = commands[0].operation == participant_pb2.OPERATION_DO
         streams = self._action_stream if is_action else self._completion_stream
@@ -329,3 +331,18 @@ class _CommandStreams:
             midpoint_ms = (sent_at_ms + self._clock.unix_ms()) / 2
             self._skew.set((responded_at_ms - midpoint_ms) / 1000)
         return results
+
+    async def _connect(self, timeout_seconds: float) -> float:
+        """Wait for a connection, and return the seconds that this took. After an error, no command has been sent."""
+        if self._peer.is_connected():
+            return 0.0
+
+        started_at = self._clock.monotonic()
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                await self._peer.connect()
+        except TimeoutError:
+            raise UnavailableError(
+                f"cannot connect to {self._peer.name} in time", code="peer-unreachable"
+            ) from None
+        return self._clock.monotonic() - started_at

@@ -50,7 +50,7 @@ class ExternalStepAction(ExternalActionHandler[None, Any]):
             step.do.timeout_seconds,
             HandlerOptions(),
             key_lifetime=step.key_lifetime,
-            http_client_only=step.http_client_only,
+            service_clients_only=step.service_clients_only,
         )
 
         if isinstance(step.undo, RemoteActivity) and step.undo.function is not None:

@@ -20,6 +20,7 @@ from dockyard.errors import (
     DockyardError,
     HandlerTimeoutError,
     InDoubtError,
+    NotRepeatableError,
     PendingError,
     RejectedError,
     UnavailableError,
@@ -353,6 +354,7 @@ class StepInvoker:
                 awaits_rollout,
                 requested_wait_seconds(error),
                 is_bug=error.code == INTERNAL,
+                is_parked=_is_call_parked(error),
             )
 
         return StepDone(step.name, result)
@@ -366,7 +368,9 @@ class StepInvoker:
             kind = _classify_failure(error, started_at, responded_at)
             message = to_safe_text(format_error(error.code, error.message))
             wait_seconds = requested_wait_seconds(error)
-            return UndoFailed(step.name, attempt.number, message, kind, wait_seconds)
+            return UndoFailed(
+                step.name, attempt.number, message, kind, wait_seconds, _is_call_parked(error)
+            )
 
         return UndoDone(step.name, result)
 
@@ -462,6 +466,11 @@ def _classify_failure(error: DockyardError, started_at: float, responded_at: flo
     if error.retry_after_seconds and not isinstance(error, RejectedError):
         return FaultKind.NO_RESPONSE
     return FaultKind.IN_DOUBT
+
+
+def _is_call_parked(error: DockyardError) -> bool:
+    """Return whether an attempt has found its outside call parked. Another service's error keeps only its code."""
+    return isinstance(error, InDoubtError) and error.code == NotRepeatableError.default_code
 
 
 def _with_request(
