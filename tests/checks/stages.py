@@ -257,6 +257,12 @@ SLOW_STAGES = (
         f"{PYTEST} tests/e2e/clients/example_client_checks.py",
     ),
     Stage(
+        "other-languages",
+        "Node services in sagas and in TCC: an unmodified gRPC service, and a participant with kills and late requests",
+        f"{PYTEST} tests/examples/other_languages/payment_checks.py tests/examples/other_languages/stock_checks.py",
+        (NPM,),
+    ),
+    Stage(
         "keycloak",
         "Tokens from a real Keycloak, a key rotation under load and an outage",
         f"{PYTEST} tests/e2e/access/keycloak_checks.py",

@@ -49,7 +49,7 @@ CHAPTERS = "docs/patterns/"
 SITE_ONLY_SYNTAX = re.compile(
     r"-8<-|^ *(```[\w-]* +\S|!!! |\?\?\?\+? |=== |::: |: +\S|\[TOC\])|\{(:| [#.])", re.MULTILINE
 )
-EXCERPT = re.compile(r"# (?P<path>[\w./-]+\.\w+)\n(?P<code>.*)", re.DOTALL)
+EXCERPT = re.compile(r"(?:#|//) (?P<path>[\w./-]+\.\w+)\n(?P<code>.*)", re.DOTALL)
 # The command may follow variables or `$(`, or be the container of that name.
 DOCKYARD_COMMAND = re.compile(
     r"(?:^(?:\w+=\S+ )*|\$\(|&& |--rm (?:-T )?|\.venv/bin/)dockyard "
