@@ -24,6 +24,7 @@ def test_every_error_class_has_a_stable_wire_name() -> None:
         "overloaded",
         "lock-timeout",
         "in-doubt",
+        "internal",  # A `GrpcRefusalError` that a servicer does not catch is a bug.
         "internal",
     ]
 

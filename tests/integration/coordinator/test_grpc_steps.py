@@ -282,7 +282,7 @@ async def test_an_abort_drops_a_call_that_was_not_sent(
 
 @pytest.mark.parametrize("scheme", ["grpc://", ""], ids=["outside server", "Dockyard service"])
 async def test_a_refusal_after_a_charge_does_not_reject_the_step(
-    serving_bank: Bank, run: Run, form: str, scheme: str
+    serving_bank: Bank, run: Run, form: str, scheme: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def charge_and_capture(client: GrpcServiceClient) -> None:
         await send(client, "Charge")
@@ -296,6 +296,8 @@ async def test_a_refusal_after_a_charge_does_not_reject_the_step(
     # As after an HTTP 4xx, the compensation needs the step's result, and runs out of attempts.
     assert await running.until_stopped() == "parked"
     assert await running.log("StepRejected") == []
+    if scheme:
+        assert 'details = "frozen"' in caplog.text, "the log has the server's text"
 
     del serving_bank.always["Capture"]
     await running.payments.rows("UPDATE dockyard.jobs SET due_at = now()")

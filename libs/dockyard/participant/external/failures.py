@@ -8,6 +8,7 @@ import httpx
 from dockyard.errors import (
     DEFAULT_RETRY_AFTER_SECONDS,
     DockyardError,
+    GrpcRefusalError,
     HandlerTimeoutError,
     InDoubtError,
     ManualActionRequiredError,
@@ -117,6 +118,11 @@ def reporting_in_doubt(action: str, transaction_id: str) -> Iterator[None]:
             raise outage from error
         if isinstance(error, InDoubtError):
             raise
+
+        if isinstance(error, GrpcRefusalError):  # Only the log may have the server's text.
+            log.exception(
+                "external action failed", extra={"action": action, "transaction_id": transaction_id}
+            )
 
         is_own_failure = isinstance(error, HandlerTimeoutError | FailedBeforeRequestError)
         if is_own_failure or not isinstance(error, UnavailableError):
