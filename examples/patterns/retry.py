@@ -4,6 +4,7 @@ import asyncio
 import time
 
 import httpx
+import tenacity
 
 from dockyard.resilience import ResilientTransport
 
@@ -23,7 +24,12 @@ def busy_provider(request: httpx.Request) -> httpx.Response:
 
 async def main() -> None:
     # It retries transport errors, 408, 425, 429 and 5xx. For a real API, leave out the `MockTransport`.
-    transport = ResilientTransport("provider", httpx.MockTransport(busy_provider), max_attempts=4)
+    transport = ResilientTransport(
+        "provider",
+        httpx.MockTransport(busy_provider),
+        max_attempts=4,
+        backoff=tenacity.wait_random_exponential(multiplier=0.05, max=1),
+    )
     url = "https://provider.example"
 
     async with httpx.AsyncClient(base_url=url, transport=transport, timeout=1) as provider:

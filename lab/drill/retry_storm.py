@@ -1,11 +1,14 @@
 """The retry storm drill, in which a stub replaces the payment provider, fails every request and counts them."""
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
-from aiohttp import web
+from starlette.responses import JSONResponse
+from starlette.types import Receive, Scope, Send
 
+from dockyard.http.server import HttpServer, HttpServerOptions
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import DrillEnvironment
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
@@ -31,9 +34,13 @@ class StubPaymentProvider:
     def __init__(self) -> None:
         self.request_count = 0
 
-    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            return
+
         self.request_count += 1
-        return web.json_response({"status": 503, "detail": "simulated provider outage"}, status=503)
+        response = JSONResponse({"status": 503, "detail": "simulated provider outage"}, 503)
+        await response(scope, receive, send)
 
 
 @asynccontextmanager
@@ -41,14 +48,19 @@ async def replace_provider(env: LocalRunner) -> AsyncIterator[StubPaymentProvide
     """Replace the payment provider with a stub inside the `async with` block, then restart the real one."""
     await asyncio.to_thread(env.platform.stop, PROVIDER_SERVICE)
     provider = StubPaymentProvider()
-    runner = web.ServerRunner(web.Server(provider.handle), shutdown_timeout=1.0)
+    options = HttpServerOptions(drain_seconds=1, parser="httptools")
 
     try:
-        await runner.setup()
-        await web.TCPSite(runner, *env.addresses[PROVIDER_SERVICE]).start()
-        yield provider
+        listener = socket.create_server(env.addresses[PROVIDER_SERVICE])
+        server = HttpServer(provider, listener, options)
+        async with asyncio.TaskGroup() as group:
+            await server.start(group)
+            await server.wait_until_started()
+            try:
+                yield provider
+            finally:
+                await server.stop()
     finally:
-        await runner.cleanup()
         await asyncio.to_thread(env.platform.restart, PROVIDER_SERVICE)
 
 

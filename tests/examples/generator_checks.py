@@ -194,9 +194,9 @@ def add_a_coordinator_and_grpc(project: Project) -> None:
 
 def add_packages(project: Project) -> None:
     """Pin a package for the image and one for development. Each needs a package that the framework has pinned too."""
-    project.run("echo httpx-aiohttp >>requirements.in; echo pytest-timeout >requirements-dev.in")
+    project.run("echo httpx-retries >>requirements.in; echo pytest-timeout >requirements-dev.in")
     project.run(
-        "make lock install && python -c 'import httpx_aiohttp, pytest_timeout' && python -m pip check"
+        "make lock install && python -c 'import httpx_retries, pytest_timeout' && python -m pip check"
     )
     assert "://" not in project.run("cat requirements.txt requirements-dev.txt")
 

@@ -238,6 +238,17 @@ async def test_an_outside_api_takes_effect_once_and_is_compensated(
     assert (visa.number, len(consulate.numbers), consulate.withdrawn) == (1, 1, [1])
 
 
+def test_the_test_with_respx_passes() -> None:
+    command = [sys.executable, "-m", "pytest", "--quiet", "examples/how_to/visa_tests"]
+    environ = os.environ | {"DOCKYARD_VISAS_CONSULATE_API_KEY": "test"}
+
+    done = subprocess.run(
+        command, cwd=ROOT, env=environ, capture_output=True, text=True, check=False
+    )
+
+    assert done.returncode == 0, done.stdout
+
+
 async def test_a_webhook_is_signed_and_keeps_its_id_in_a_retry(
     make_database: DatabaseFactory, clean_redis: str
 ) -> None:

@@ -408,11 +408,7 @@ async def test_a_cookie_lasts_only_for_the_redirects_of_its_call(
     "options",
     [
         {"base_url": "http://127.0.0.1"},
-        {"http2": True},
-        {"limits": httpx.Limits()},
-        {"mounts": {"all://": httpx.AsyncBaseTransport()}},
-        {"transport": httpx.AsyncBaseTransport()},
-        {"proxy": "socks5://127.0.0.1"},
+        {"proxy": "http://127.0.0.1", "transport": httpx.AsyncBaseTransport()},
         {"retries": 3},
     ],
     ids=lambda options: next(iter(options)),

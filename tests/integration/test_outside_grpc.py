@@ -14,6 +14,7 @@ from typing import Any
 
 import grpc
 import pytest
+import tenacity
 import trustme
 from google.protobuf.any import pack
 from google.protobuf.duration import from_seconds
@@ -306,6 +307,19 @@ async def test_a_read_is_not_retried_before_the_delay_that_the_server_asks_for(
     error = await error_of(read(client))
 
     assert (error.retry_after_seconds, len(bank.calls)) == (seconds, attempts)
+
+
+@pytest.mark.parametrize(("seconds", "attempts"), [(0, 3), (86_400, 1)])
+async def test_a_read_uses_the_given_backoff_within_its_timeout(
+    connect: Connect, bank: Bank, seconds: float, attempts: int
+) -> None:
+    bank.always["Charge"] = fail_with(UNAVAILABLE, "busy")
+
+    async with connect(bank.url, backoff=tenacity.wait_fixed(seconds)) as client:
+        error = await error_of(read(client))
+
+    assert error.code == "grpc-unavailable"
+    assert len(bank.calls) == attempts
 
 
 def server_credentials(ca: trustme.CA, client_ca: bytes | None = None) -> grpc.ServerCredentials:

@@ -10,6 +10,7 @@ from typing import Any
 
 import httpx
 import pytest
+import tenacity
 from aiohttp import web
 
 from dockyard import InDoubtError, UnavailableError
@@ -23,6 +24,7 @@ from dockyard.resilience import (
 )
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.http_client import ResilientHttpClient
+from dockyard.resilience.retry import MAX_BALANCE
 from tests.simulation import simulated_api as apis
 from tests.simulation.simulated_api import URL, now
 from tests.support.virtual_time import LoopClock
@@ -40,8 +42,8 @@ def open_client(
     monkeypatch.setenv("SSL_CERT_FILE", "")  # Loading certificates takes longer than a test.
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
 
-    def create(**options: Any) -> httpx.AsyncClient:
-        breaker = CircuitBreaker("api", BreakerConfig(min_calls=1), LoopClock())
+    def create(min_calls: int = 1, **options: Any) -> httpx.AsyncClient:
+        breaker = CircuitBreaker("api", BreakerConfig(min_calls=min_calls), LoopClock())
         policy = CallPolicy("api", LoopClock(), breaker=breaker, max_calls=1)
         if request.param == "service":
             return ResilientHttpClient(URL, policy, **options)
@@ -167,6 +169,56 @@ def test_the_longest_wait_for_retry_after_follows_the_timeout(
     )
 
     assert response.status_code == status
+
+
+def get_with_backoff(
+    open_client: ClientFactory, api: apis.Healthy, **options: Any
+) -> tuple[int, int]:
+    """Make one call, and return its status and its duration in whole seconds."""
+
+    async def get(client: httpx.AsyncClient) -> tuple[int, int]:
+        response = await client.get("/")
+        return response.status_code, round(now())
+
+    return api.serve(partial(open_client, min_calls=5, **options), get)
+
+
+def test_no_hidden_limit_cuts_a_long_backoff_short(open_client: ClientFactory) -> None:
+    api = apis.Unavailable(recovers_at=4000)
+    backoff = tenacity.wait_exponential(multiplier=600)
+
+    assert get_with_backoff(open_client, api, backoff=backoff) == (200, 600 + 1200 + 2400)
+
+
+def test_a_backoff_that_would_end_after_the_deadline_is_not_begun(
+    open_client: ClientFactory,
+) -> None:
+    options = {"backoff": tenacity.wait_fixed(20), "deadline_seconds": 30}
+
+    assert get_with_backoff(open_client, apis.Unavailable(), **options) == (503, 20)
+
+
+@pytest.mark.parametrize(
+    ("retry_after", "outcome"), [(1, (200, 120)), (65, (200, 130)), (600, (429, 0))]
+)
+def test_retry_after_can_lengthen_a_backoff_within_its_own_limit(
+    open_client: ClientFactory, retry_after: int, outcome: tuple[int, int]
+) -> None:
+    class Throttled(apis.Healthy):
+        async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
+            return web.Response(status=429, headers={"Retry-After": str(retry_after)})
+
+    api = Throttled(recovers_at=100)
+
+    assert get_with_backoff(open_client, api, backoff=tenacity.wait_fixed(60)) == outcome
+
+
+def test_the_retry_budget_limits_retries_without_a_backoff(open_client: ClientFactory) -> None:
+    api = apis.Unavailable()
+
+    get_with_backoff(open_client, api, backoff=tenacity.wait_none(), max_attempts=100)
+
+    assert api.attempts == 1 + MAX_BALANCE
 
 
 def parse_retry_after(value: str) -> float | None:

@@ -62,12 +62,7 @@ class _VirtualNetworkLoop(_VirtualTimeLoop):
         super().__init__()
         self._connect = connect
 
-    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        """Do nothing. aiohttp passes this socket on to `create_connection`, which replaces it."""
-
     async def create_connection(self, protocol_factory: Any, *_: Any, **options: Any) -> Any:
-        if unused := options.get("sock"):
-            unused.close()
         return await super().create_connection(protocol_factory, sock=await self._connect())
 
 

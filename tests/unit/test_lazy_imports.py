@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-LAZY_LIBRARIES = {"aiohttp", "alembic"}
+LAZY_LIBRARIES = {"alembic"}
 SCRIPT = """
 import sys
 

@@ -22,6 +22,8 @@ from dockyard.process.background_tasks import BackgroundTask
 from dockyard.resilience.call_policy import MAX_CONCURRENT_CALLS
 from dockyard.resilience.circuit_breaker import BreakerConfig
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.resilience.http_client import ResilientHttpClient
+from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff
 from dockyard.settings import ServiceSettings
 
 T = TypeVar("T")
@@ -98,20 +100,21 @@ class ServiceContext:
         *,
         credentials: grpc.ChannelCredentials | None = None,
         options: Sequence[tuple[str, Any]] = (),
+        backoff: Backoff = DEFAULT_BACKOFF,
     ) -> GrpcServiceClient:
         """Return a client like that of `Service.grpc_client`, whose arguments can depend on the settings.
 
-        Without credentials and options, every call returns the same client for a peer.
+        Without credentials and options, all clients of a peer share one channel, circuit breaker and bulkhead.
 
         Raises:
             StartupError: If the peer has no gRPC address, or the other arguments do not fit that address.
         """
         if credentials is not None or options:
-            return self._create_grpc_client(peer, credentials, options)
+            return self._create_grpc_client(peer, credentials, options).with_backoff(backoff)
 
         if peer not in self._grpc_clients:
             self._grpc_clients[peer] = self._create_grpc_client(peer, None, ())
-        return self._grpc_clients[peer]
+        return self._grpc_clients[peer].with_backoff(backoff)
 
     def http_client(
         self,
@@ -125,8 +128,6 @@ class ServiceContext:
 
         The client is closed when the service stops. Raises `StartupError` if the peer has no HTTP address.
         """
-        from dockyard.resilience.http_client import ResilientHttpClient  # noqa: PLC0415  (loads aiohttp)
-
         address = self.peer_address(peer)
         if not _is_http_url(address):
             raise StartupError(

@@ -1,5 +1,6 @@
 """The errors of the HTTP client. Each is one of Dockyard's error kinds, and also the error that httpx would raise."""
 
+import ssl
 from collections.abc import Sequence
 from functools import cache
 
@@ -9,7 +10,10 @@ from dockyard.errors import DockyardError, InDoubtError
 from dockyard.request.sent_requests import NotDeliveredError
 
 NOT_SENT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
+# The errors that end a transfer. httpx passes on an `SSLError` that occurs after the handshake.
+TRANSFER_ERRORS = (httpx.TransportError, TimeoutError, ssl.SSLError)
 POOL_TIMEOUT = "pool-timeout"
+MAX_CAUSES = 8
 
 
 class HttpNotDeliveredError(NotDeliveredError, httpx.TransportError):
@@ -23,6 +27,24 @@ class HttpNotDeliveredError(NotDeliveredError, httpx.TransportError):
 
 class HttpInDoubtError(InDoubtError, httpx.TransportError):
     """An error raised when an HTTP request got no complete response and the server may have processed it."""
+
+
+def describe_transfer_error(error: BaseException) -> str:
+    """Describe why a request has failed. httpx's own text may be empty, or quote the response."""
+    if isinstance(error, httpx.TimeoutException | TimeoutError):
+        return "timed out"
+    if isinstance(error, httpx.ProxyError):
+        return f"the proxy responded with {error}"
+    if isinstance(error, httpx.RemoteProtocolError):
+        return "the connection closed before the end of the response, or its HTTP is invalid"
+
+    # httpx, httpcore and anyio each wrap the error of the socket or of TLS.
+    cause: BaseException | None = error
+    for _ in range(MAX_CAUSES):
+        if isinstance(cause, OSError) and cause.errno:
+            return f"{type(cause).__name__}: {cause}"
+        cause = cause and (cause.__cause__ or cause.__context__)
+    return type(error).__name__
 
 
 def to_http_error(

@@ -7,7 +7,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from dockyard.clock import Clock, SystemClock
 from dockyard.request.metadata import Priority, current_request
@@ -16,7 +16,7 @@ from dockyard.resilience.bulkhead import Bulkhead
 from dockyard.resilience.circuit_breaker import CircuitBreaker
 from dockyard.resilience.failure_classification import as_failure
 from dockyard.resilience.hedge import RequestHedger
-from dockyard.resilience.retry import RetryBudget, call_with_retries
+from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff, RetryBudget, call_with_retries
 from dockyard.telemetry import metrics
 
 MAX_CONCURRENT_CALLS = 128
@@ -90,7 +90,7 @@ class CallPolicy:
             with self._breaker.admit(breaker_key, limit) as call:
                 yield partial(self._breaker.report_response, call)
 
-    async def call(
+    async def call(  # noqa: PLR0913  (independent keyword-only options)
         self,
         work: Callable[[], Awaitable[R]],
         *,
@@ -100,7 +100,8 @@ class CallPolicy:
         breaker_key: Hashable = None,
         hold: AsyncExitStack | None = None,
         pool_timeout_seconds: float | None = None,
-        max_total_delay_seconds: float = math.inf,
+        backoff: Backoff = DEFAULT_BACKOFF,
+        max_added_delay_seconds: float = math.inf,
     ) -> R:
         """Run a call to a dependency with retries, through the bulkhead and the circuit breaker.
 
@@ -132,11 +133,21 @@ class CallPolicy:
                 raise
 
         return await self._retry(
-            counted_attempt, idempotent, max_attempts, timeout_seconds, max_total_delay_seconds
+            counted_attempt,
+            timeout_seconds,
+            idempotent=idempotent,
+            max_attempts=max_attempts,
+            backoff=backoff,
+            max_added_delay_seconds=max_added_delay_seconds,
         )
 
     async def read(
-        self, work: Callable[[], Awaitable[R]], timeout_seconds: float, *, may_hedge: bool = True
+        self,
+        work: Callable[[], Awaitable[R]],
+        timeout_seconds: float,
+        *,
+        may_hedge: bool = True,
+        backoff: Backoff = DEFAULT_BACKOFF,
     ) -> R:
         """Run a read-only call through the bulkhead and the circuit breaker, with retries, and hedge it if it is slow.
 
@@ -151,7 +162,9 @@ class CallPolicy:
                 return await work()
 
         run = partial(self._read_hedger.run, attempt) if may_hedge else attempt
-        return await self._retry(run, True, max_attempts, timeout_seconds)
+        return await self._retry(
+            run, timeout_seconds, idempotent=True, max_attempts=max_attempts, backoff=backoff
+        )
 
     async def command(self, work: Callable[[], Awaitable[R]]) -> R:
         """Send an action command, and send it a second time (hedge it) if it is slow and the retry budget allows.
@@ -168,19 +181,12 @@ class CallPolicy:
         return TimeLimit.after(self.seconds_left, current_request().step_timeout_seconds)
 
     async def _retry(
-        self,
-        work: Callable[[], Awaitable[R]],
-        idempotent: bool,
-        max_attempts: int,
-        timeout_seconds: float,
-        max_total_delay_seconds: float = math.inf,
+        self, work: Callable[[], Awaitable[R]], timeout_seconds: float, **options: Any
     ) -> R:
         return await call_with_retries(
             work,
-            idempotent=idempotent,
-            max_attempts=max_attempts,
             timeout_seconds=min(timeout_seconds, self.seconds_left),
-            max_total_delay_seconds=max_total_delay_seconds,
             budget=self._budget,
             clock=self._clock,
+            **options,
         )

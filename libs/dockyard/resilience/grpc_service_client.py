@@ -1,10 +1,11 @@
 """A gRPC client for one dependency, with timeouts, a circuit breaker, a bulkhead and, for reads, retries."""
 
+import copy
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
@@ -25,6 +26,7 @@ from dockyard.request.client_spans import ClientSpanRecorder
 from dockyard.request.metadata import Deadline, current_request
 from dockyard.request.sent_requests import NotDeliveredError, begin_request, is_in_outside_call
 from dockyard.resilience.call_policy import CallPolicy
+from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff, check_backoff
 from dockyard.telemetry import names
 
 R = TypeVar("R")
@@ -87,6 +89,14 @@ class GrpcServiceClient:
         self._channel = grpc_channel
         self.address = address
         self._is_outside = is_outside
+        self._backoff: Backoff = DEFAULT_BACKOFF
+
+    def with_backoff(self, backoff: Backoff) -> Self:
+        """Return a client whose `read` uses a tenacity wait strategy. It shares this client's channel and policy."""
+        check_backoff(backoff)
+        client = copy.copy(self)
+        client._backoff = backoff
+        return client
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
@@ -106,7 +116,9 @@ class GrpcServiceClient:
         """
         with read_only_calls(), self._calling(method, request, timeout_seconds, metadata) as call:
             attempt: Callable[[], Awaitable[R]] = partial(self._attempt, call)
-            return await self.policy.read(attempt, timeout_seconds, may_hedge=not self._is_outside)
+            return await self.policy.read(
+                attempt, timeout_seconds, may_hedge=not self._is_outside, backoff=self._backoff
+            )
 
     async def send(
         self,

@@ -1,15 +1,15 @@
-"""Streamed bodies. A response's body is the dependency's responsibility, and a request's is the caller's. See ADR 9."""
+"""The limits on a response's body: its size, its deadline, and its place in the bulkhead. See ADR 9."""
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, aclosing
 
 import httpx
 
 from dockyard.errors import InDoubtError
-from dockyard.http.client_errors import to_http_error
-from dockyard.resilience.breaker_call import REQUEST_BODY_NOTE
+from dockyard.http.client_errors import TRANSFER_ERRORS, describe_transfer_error, to_http_error
+from dockyard.network.http_responses import limit_body
 
 
 class GuardedResponseBody(httpx.AsyncByteStream):
@@ -59,43 +59,46 @@ class GuardedResponseBody(httpx.AsyncByteStream):
         try:
             async with deadline:
                 return await anext(chunks, None)
-        except (httpx.TransportError, TimeoutError) as error:
+        except TRANSFER_ERRORS as error:
             code = "deadline-exceeded" if deadline.expired() else ""
             raise InDoubtError(
-                f"no complete response from {self._peer}: {type(error).__name__}", code=code
+                f"no complete response from {self._peer}: {describe_transfer_error(error)}",
+                code=code,
             ) from error
 
 
-@contextmanager
-def watch_request_body(request: httpx.Request) -> Iterator[None]:
-    """Keep the block's error from counting against the breaker if the source of an upload has failed or stalled."""
-    source = request.stream
-    if isinstance(source, httpx.ByteStream) or not isinstance(source, httpx.AsyncByteStream):
-        yield
-        return
+class LimitedResponseBody(httpx.AsyncByteStream):
+    """A response body that raises `InDoubtError` if it exceeds a size limit, or cannot be decoded.
 
-    body = _WatchedRequestBody(source)
-    request.stream = body
-    try:
-        yield
-    except BaseException as error:
-        if body.is_waiting_for_source:
-            error.add_note(REQUEST_BODY_NOTE)
-        raise
-    finally:
-        if request.stream is body:  # `Request.aread` replaces the stream with its content.
-            request.stream = source
+    Args:
+        peer: The dependency's name in errors.
+        stream: The unread body.
+        headers: The limit also applies to the body after each `Content-Encoding` in these headers.
+        max_bytes: The limit.
+    """
 
-
-class _WatchedRequestBody(httpx.AsyncByteStream):
-    def __init__(self, source: httpx.AsyncByteStream) -> None:
-        self._source = source
-        self.is_waiting_for_source = False
+    def __init__(
+        self, peer: str, stream: httpx.AsyncByteStream, headers: httpx.Headers, max_bytes: int
+    ) -> None:
+        self._peer = peer
+        self._stream = stream
+        self._headers = headers
+        self._max_bytes = max_bytes
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        self.is_waiting_for_source = True
-        async for chunk in self._source:
-            self.is_waiting_for_source = False
-            yield chunk
-            self.is_waiting_for_source = True
-        self.is_waiting_for_source = False
+        try:
+            async for chunk in limit_body(self._stream, self._headers, self._max_bytes):
+                yield chunk
+        except httpx.DecodingError as error:
+            message = f"the response from {self._peer} cannot be used: {error}"
+            raise InDoubtError(message, code="unusable-response") from error
+
+    async def aclose(self) -> None:
+        """Release the connection."""
+        await self._stream.aclose()
+
+
+async def read_body(stream: httpx.AsyncByteStream) -> httpx.ByteStream:
+    """Read a response's body into memory without decoding it, and release its connection."""
+    async with aclosing(stream):
+        return httpx.ByteStream(b"".join([chunk async for chunk in stream]))

@@ -1,8 +1,9 @@
 """The httpx client of a service: a `ResilientTransport`, with limits on responses and no shared cookies. See ADR 9."""
 
+import inspect
 import math
 import ssl
-from collections.abc import Callable
+from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from http.cookiejar import CookieJar
@@ -16,7 +17,7 @@ from dockyard.network.http_responses import ACCEPTED_ENCODINGS, UNSUPPORTED_ENCO
 from dockyard.network.urls import proxy_for
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.failure_classification import response_failure
-from dockyard.resilience.http_options import REFUSED_OPTIONS, check_http_options, parse_proxy
+from dockyard.resilience.http_body import LimitedResponseBody, read_body
 from dockyard.resilience.http_transport import (
     MAX_ATTEMPTS,
     MAX_RESPONSE_BYTES,
@@ -25,6 +26,15 @@ from dockyard.resilience.http_transport import (
     check_limits,
     forbid_change_in_transaction,
 )
+from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff, check_backoff
+
+# The options that a service's client has beside those of httpx.
+POLICY_OPTIONS = frozenset(
+    {"max_attempts", "backoff", "breaker", "max_calls", "deadline_seconds", "max_response_bytes"}
+)
+HTTPX_OPTIONS = frozenset(inspect.signature(httpx.AsyncClient).parameters)
+# The options from which httpx creates its transport.
+CONNECTION_OPTIONS = ("verify", "cert", "proxy", "limits", "http1", "http2")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -32,6 +42,7 @@ class _Call(HttpCall):
     """The state that the attempts, redirects and authentication requests of one `send` share."""
 
     cookies: httpx.Cookies
+    max_response_bytes: int
 
 
 class ResilientHttpClient(httpx.AsyncClient):
@@ -44,13 +55,16 @@ class ResilientHttpClient(httpx.AsyncClient):
         base_url: The dependency's URL. It also selects the proxy from `http_proxy`, `https_proxy` and `no_proxy`.
         policy: The circuit breaker, bulkhead and retry budget.
         max_attempts: The number of attempts per request, including the first.
+        backoff: A tenacity wait strategy for the delays between attempts.
         deadline_seconds: The limit for all attempts and redirects together. By default, only httpx's timeouts end an
             attempt. The current request's deadline applies if it is earlier.
         max_response_bytes: The limit for a decoded response body, streamed or not.
         **options: Those of `httpx.AsyncClient`. `verify` defaults to the system's certificate authorities.
+            A `transport`, or one of `mounts`, sends the attempts in place of the client's own connections.
 
     Raises:
         ValueError: If an option is not supported.
+        TypeError: If `backoff` is not a wait strategy.
     """
 
     def __init__(
@@ -60,6 +74,7 @@ class ResilientHttpClient(httpx.AsyncClient):
         /,
         *,
         max_attempts: int = MAX_ATTEMPTS,
+        backoff: Backoff = DEFAULT_BACKOFF,
         deadline_seconds: float | None = None,
         max_response_bytes: int = MAX_RESPONSE_BYTES,
         **options: Any,
@@ -71,28 +86,38 @@ class ResilientHttpClient(httpx.AsyncClient):
             max_calls=policy.max_calls,
         )
 
-        options = {name: value for name, value in options.items() if name not in REFUSED_OPTIONS}
-        trust_env = options.get("trust_env", True)
-
-        proxy_option = options.pop("proxy", None)
-        if not proxy_option:
-            proxy_option = proxy_for(base_url) if trust_env else None
-        proxy = parse_proxy(policy.peer, proxy_option)
-
-        verify_option = options.pop("verify", True)
-        cert = options.pop("cert", None)
-        verify = _create_ssl_context(verify_option, cert, trust_env=trust_env)
-        pool = HttpClientConnectionPool(
-            policy.peer, policy.max_calls, max_response_bytes, proxy, verify
-        )
-
         self._peer = policy.peer
         self._call = ContextVar[_Call]("http_call")
         self._deadline_seconds = deadline_seconds
+        self._max_response_bytes = max_response_bytes
         self._keeps_cookies = isinstance(options.get("cookies"), CookieJar)
 
-        transport = _PooledTransport(pool, policy, max_attempts, self._call)
-        super().__init__(base_url=base_url, transport=transport, **options)
+        def protect(transport: httpx.AsyncBaseTransport) -> ResilientTransport:
+            return _ClientTransport(
+                policy, transport, self._call, max_attempts=max_attempts, backoff=backoff
+            )
+
+        # Given `proxy`, httpx would create a transport of its own, and bypass the call policy.
+        connection_options = {
+            name: options.pop(name) for name in CONNECTION_OPTIONS if name in options
+        }
+        transport = options.pop("transport", None) or _create_transport(
+            base_url, policy.max_calls, options.get("trust_env", True), **connection_options
+        )
+        mounts = {
+            pattern: protect(mounted) if mounted else None
+            for pattern, mounted in (options.pop("mounts", None) or {}).items()
+        }
+
+        super().__init__(
+            base_url=base_url,
+            transport=protect(transport),
+            mounts=mounts,
+            http2=connection_options.get(
+                "http2", False
+            ),  # httpx then checks that `h2` is installed.
+            **options,
+        )
         self.cookies = options.get("cookies")
 
     @property
@@ -118,33 +143,35 @@ class ResilientHttpClient(httpx.AsyncClient):
         if not self._keeps_cookies:
             cookies = httpx.Cookies(cookies)
 
-        token = self._call.set(_Call(seconds, cookies=cookies, is_streamed=stream))
+        call = _Call(
+            seconds,
+            is_streamed=stream,
+            cookies=cookies,
+            max_response_bytes=self._max_response_bytes,
+        )
+        token = self._call.set(call)
         try:
             return await super().send(request, stream=stream, **options)
         finally:
             self._call.reset(token)
 
 
-class _PooledTransport(ResilientTransport):
-    """The transport on a service's connection pool, which knows when a request is sent, and can read its body."""
-
-    _transport: HttpClientConnectionPool
+class _ClientTransport(ResilientTransport):
+    """The transport of a `ResilientHttpClient`, which knows from its client whether a call is streamed."""
 
     def __init__(
         self,
-        pool: HttpClientConnectionPool,
         policy: CallPolicy,
-        max_attempts: int,
+        transport: httpx.AsyncBaseTransport,
         call: ContextVar[_Call],
+        *,
+        max_attempts: int,
+        backoff: Backoff,
     ) -> None:
-        super().__init__(policy, pool, max_attempts=max_attempts)
+        super().__init__(policy, transport, max_attempts=max_attempts, backoff=backoff)
         self._call = call
 
     def _begin_call(self, request: httpx.Request) -> HttpCall:
-        if unsupported := request.extensions.keys() & {"target", "trace"}:
-            message = f"remove the request extension `{min(unsupported)}`, which only httpcore has"
-            raise httpx.LocalProtocolError(message)
-
         encodings = request.headers.get("Accept-Encoding", "")
         if any(name in encodings for name in UNSUPPORTED_ENCODINGS):
             # The size of a decoded body can be limited only with these encodings.
@@ -152,14 +179,60 @@ class _PooledTransport(ResilientTransport):
 
         return self._call.get()
 
-    async def _exchange(
-        self, request: httpx.Request, on_sending: Callable[[], None]
-    ) -> httpx.Response:
-        def is_streamed(partial: httpx.Response) -> bool:
-            # A failed response is read in full, to release its connection.
-            return self._call.get().is_streamed and response_failure(partial) is None
+    async def _receive_body(
+        self, response: httpx.Response, stream: httpx.AsyncByteStream
+    ) -> httpx.AsyncByteStream:
+        """Limit every body, and read it as a part of the attempt unless the caller streams a successful response."""
+        call = self._call.get()
+        body = LimitedResponseBody(
+            self._policy.peer, stream, response.headers, call.max_response_bytes
+        )
 
-        return await self._transport.send(request, on_sending, is_streamed)
+        if call.is_streamed and response_failure(response) is None:
+            return body
+        return await read_body(body)
+
+
+def check_http_options(peer: str, options: Mapping[str, Any]) -> None:
+    """Raise `ValueError` or `TypeError`, with the remedy, if the HTTP client for `peer` cannot honour an option."""
+    problem = f"the HTTP client for {peer} does not support"
+    if "base_url" in options:
+        raise ValueError(
+            f"{problem} `base_url`: the URL is the peer's address in dockyard.toml, or in the setting `peers`"
+        )
+    if unknown := options.keys() - HTTPX_OPTIONS - POLICY_OPTIONS:
+        raise ValueError(
+            f"{problem} `{min(unknown)}`: use an option of httpx.AsyncClient, or {', '.join(sorted(POLICY_OPTIONS))}"
+        )
+    if options.get("proxy") and options.get("transport"):
+        raise ValueError(f"{problem} `proxy` beside `transport`: pass the proxy to that transport")
+
+    check_backoff(options.get("backoff", DEFAULT_BACKOFF))
+
+
+def _create_transport(  # noqa: PLR0913  (httpx's options)
+    base_url: str,
+    max_calls: int,
+    trust_env: bool,
+    *,
+    verify: ssl.SSLContext | Path | str | bool | None = True,
+    cert: Any = None,
+    proxy: httpx.Proxy | httpx.URL | str | None = None,
+    limits: httpx.Limits | None = None,
+    http1: bool = True,
+    http2: bool = False,
+) -> httpx.AsyncBaseTransport:
+    context = _create_ssl_context(verify, cert, trust_env=trust_env)
+    limits = limits or httpx.Limits(max_connections=max_calls)
+    if not proxy and trust_env:
+        proxy = proxy_for(base_url)
+
+    if http2:
+        # Requests share one connection, so they need one transport.
+        return httpx.AsyncHTTPTransport(
+            verify=context, proxy=proxy, limits=limits, http1=http1, http2=True
+        )
+    return HttpClientConnectionPool(limits, context, proxy)
 
 
 def _create_ssl_context(

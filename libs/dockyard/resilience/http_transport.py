@@ -2,8 +2,8 @@
 
 import asyncio
 import math
-from collections.abc import Callable, Hashable, Iterator
-from contextlib import AsyncExitStack, aclosing, contextmanager
+from collections.abc import Hashable, Iterator
+from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
 
 import httpx
@@ -13,7 +13,13 @@ from opentelemetry.trace import Span, get_current_span
 from dockyard.db.transaction_guard import forbid_outside_change
 from dockyard.db.transaction_guard import read_only_calls as read_only_calls  # noqa: PLC0414  (exported)
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
-from dockyard.http.client_errors import NOT_SENT_ERRORS, POOL_TIMEOUT, to_http_error
+from dockyard.http.client_errors import (
+    POOL_TIMEOUT,
+    TRANSFER_ERRORS,
+    describe_transfer_error,
+    to_http_error,
+)
+from dockyard.http.connection_pool import HttpClientConnectionPool
 from dockyard.request.client_spans import ClientSpanRecorder
 from dockyard.request.sent_requests import begin_request
 from dockyard.resilience.breaker_call import SingleRequestKey
@@ -25,8 +31,9 @@ from dockyard.resilience.failure_classification import (
     MAX_RETRY_AFTER_SECONDS,
     response_failure,
 )
-from dockyard.resilience.http_body import GuardedResponseBody, watch_request_body
-from dockyard.resilience.retry import MAX_DELAY_SECONDS
+from dockyard.resilience.http_attempt import HttpAttempt
+from dockyard.resilience.http_body import GuardedResponseBody, LimitedResponseBody, read_body
+from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff, check_backoff
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.tracing import use_context
 
@@ -81,17 +88,23 @@ class ResilientTransport(httpx.AsyncBaseTransport):
 
     Args:
         peer: The dependency's name in errors and metrics, or a service's policy for it.
-        transport: Sends each attempt. Defaults to an `httpx.AsyncHTTPTransport`. Set `verify`, `proxy`, `limits` and
-            `http2` here. On the client, `proxy` bypasses this transport. The others and `HTTPS_PROXY` have no effect.
+        transport: Sends each attempt. Defaults to a pool of httpx's transports. For `verify`, `proxy`, `limits` or
+            `http2`, pass an `httpx.AsyncHTTPTransport`. On the client, `proxy` bypasses this transport. The others and
+            `HTTPS_PROXY` have no effect.
         max_attempts: The number of attempts per request, including the first. An open breaker ends them early.
+        backoff: A tenacity wait strategy for the delays between attempts. Defaults to
+            `tenacity.wait_random_exponential(multiplier=0.05, max=1)`. If a delay would end after the deadline, the
+            call ends at once.
         deadline_seconds: The limit for all attempts together, and for the body unless it is `text/event-stream`. By
-            default, only httpx's timeouts end an attempt, and the delays together stay below `max_attempts` times the
-            longest timeout and a second, or 10 seconds if that is more. The current request's deadline always applies.
+            default, only httpx's timeouts end an attempt. `Retry-After` can then add `max_attempts` times the longest
+            timeout and a second to the backoff, or 10 seconds if that is more. The current request's deadline always
+            applies.
         breaker: The thresholds of the circuit breaker. A request, `Idempotency-Key` or `BREAKER_KEY` counts once.
         max_calls: The bulkhead's limit on concurrent calls. Further calls wait, up to httpx's pool timeout.
 
     Raises:
         ValueError: If one of the limits is not above 0.
+        TypeError: If `backoff` is not a wait strategy.
     """
 
     def __init__(
@@ -100,6 +113,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         transport: httpx.AsyncBaseTransport | None = None,
         *,
         max_attempts: int = MAX_ATTEMPTS,
+        backoff: Backoff = DEFAULT_BACKOFF,
         deadline_seconds: float | None = None,
         breaker: BreakerConfig | None = None,
         max_calls: int = MAX_CONCURRENT_CALLS,
@@ -107,16 +121,16 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         check_limits(
             max_attempts=max_attempts, deadline_seconds=deadline_seconds, max_calls=max_calls
         )
+        check_backoff(backoff)
         if isinstance(peer, str):
             peer = CallPolicy(peer, breaker=CircuitBreaker(peer, breaker), max_calls=max_calls)
 
         self._policy = peer
-        self._transport = transport or httpx.AsyncHTTPTransport(
-            limits=httpx.Limits(
-                max_connections=peer.max_calls, max_keepalive_connections=peer.max_calls
-            )
+        self._transport = transport or HttpClientConnectionPool(
+            httpx.Limits(max_connections=peer.max_calls), httpx.create_ssl_context()
         )
         self._max_attempts = max_attempts
+        self._backoff = backoff
         self._deadline_seconds = deadline_seconds
 
         self._ok_durations = metrics.HTTP_CLIENT_DURATION_SECONDS.labels(peer.peer, "ok")
@@ -189,8 +203,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             self._policy.peer, response.stream, admission.pop_all(), seconds_left
         )
 
-    def _get_max_total_delay_seconds(self, request: httpx.Request, call: HttpCall) -> float:
-        """Return the limit for a call's delays. It has room for every backoff, so only `Retry-After` can reach it."""
+    def _get_max_added_delay_seconds(self, request: httpx.Request, call: HttpCall) -> float:
+        """Return how much `Retry-After` may add to the backoff of all attempts together."""
         if call.seconds_left < math.inf:
             return call.seconds_left
 
@@ -199,14 +213,14 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             return MAX_RETRY_AFTER_SECONDS
 
         longest_seconds = max(seconds or 0.0 for seconds in timeouts.values())
-        seconds_per_attempt = longest_seconds + MAX_DELAY_SECONDS
-        return max(self._max_attempts * seconds_per_attempt, MIN_DELAY_LIMIT_SECONDS)
+        return max(self._max_attempts * (longest_seconds + 1), MIN_DELAY_LIMIT_SECONDS)
 
     async def _send_with_retries(
         self, request: httpx.Request, call: HttpCall, admission: AsyncExitStack
     ) -> httpx.Response:
         response: httpx.Response | None = None
         was_in_doubt = False
+        ends_at = asyncio.get_running_loop().time() + call.seconds_left
         # The last span also covers the body.
         spans = admission.enter_context(_create_span_recorder(request))
 
@@ -216,7 +230,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             was_in_doubt = call.is_in_doubt
 
             with self._observe(request, spans) as span:
-                response = await self._send_once(request, call)
+                response = await self._send_once(request, call, ends_at)
                 span.set_attribute(names.HTTP_STATUS, response.status_code)
                 if response.is_error:
                     spans.fail(span, str(response.status_code))
@@ -236,7 +250,8 @@ class ResilientTransport(httpx.AsyncBaseTransport):
                 idempotent=is_idempotent or bool(request.headers.get("Idempotency-Key")),
                 max_attempts=self._max_attempts if can_resend_body else 1,
                 timeout_seconds=call.seconds_left,
-                max_total_delay_seconds=self._get_max_total_delay_seconds(request, call),
+                backoff=self._backoff,
+                max_added_delay_seconds=self._get_max_added_delay_seconds(request, call),
                 pool_timeout_seconds=request.extensions.get("timeout", {}).get("pool"),
                 hold=admission,
                 breaker_key=_breaker_key(request),
@@ -249,28 +264,31 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = was_in_doubt
         return response
 
-    async def _send_once(self, request: httpx.Request, call: HttpCall) -> httpx.Response:
-        """Send a request, and tell an enclosing outside call whether the server may have processed it."""
+    async def _send_once(
+        self, request: httpx.Request, call: HttpCall, ends_at: float
+    ) -> httpx.Response:
+        """Make one attempt. Raises `UnavailableError` if the request was not sent, or else `InDoubtError`.
+
+        It also tells an enclosing outside call whether the server may have processed the request.
+        """
+
+        def is_expired() -> bool:
+            return asyncio.get_running_loop().time() >= ends_at or self._policy.seconds_left <= 0
+
         report_not_processed = begin_request()
-        is_sent = False
-        was_in_doubt = call.is_in_doubt
-
-        def on_sending() -> None:
-            nonlocal is_sent
-            # When a paused process resumes, tasks run before their timeouts.
-            if self._policy.seconds_left <= 0:
-                raise TimeoutError
-
-            is_sent = True
-            call.is_in_doubt = True
+        attempt = HttpAttempt(request, is_expired)
 
         try:
-            with watch_request_body(request):
-                response = await self._exchange(request, on_sending)
-        except BaseException as error:  # Includes a cancellation while the client connects.
+            with self._translate_errors(attempt):
+                response = await attempt.send(self._transport)
+                response.request = request
+                if not response.is_closed and isinstance(response.stream, httpx.AsyncByteStream):
+                    response.stream = await self._receive_body(response, response.stream)
+        except BaseException as error:  # Includes a cancellation.
             call.attempt_errors.append(error)
-            if not is_sent or isinstance(error, UnavailableError):
-                call.is_in_doubt = was_in_doubt
+            if attempt.is_sent:
+                call.is_in_doubt = True
+            else:
                 report_not_processed()
             raise
 
@@ -278,30 +296,31 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             report_not_processed()
         return response
 
-    async def _exchange(
-        self, request: httpx.Request, on_sending: Callable[[], None]
-    ) -> httpx.Response:
-        """Make one attempt. Raises `UnavailableError` if the request was not sent, or else `InDoubtError`."""
-        try:
-            on_sending()
-            response = await self._transport.handle_async_request(request)
-            response.request = request
+    async def _receive_body(
+        self, response: httpx.Response, stream: httpx.AsyncByteStream
+    ) -> httpx.AsyncByteStream:
+        """Read the body of a failed response, which releases its connection for the retry. Leave any other unread."""
+        if response_failure(response) is None:
+            return stream
 
-            is_unread_failure = response_failure(response) is not None and not response.is_closed
-            if is_unread_failure and isinstance(response.stream, httpx.AsyncByteStream):
-                response.stream = await _buffer(response.stream)
+        # Without the headers, only the raw size is limited, and httpx can decode any encoding.
+        body = LimitedResponseBody(self._policy.peer, stream, httpx.Headers(), MAX_RESPONSE_BYTES)
+        return await read_body(body)
+
+    @contextmanager
+    def _translate_errors(self, attempt: HttpAttempt) -> Iterator[None]:
+        peer = self._policy.peer
+        try:
+            yield
         except (DockyardError, *INVALID_REQUEST_ERRORS):
             raise
-        except NOT_SENT_ERRORS as error:
-            message = f"cannot connect to {self._policy.peer}: {error!r}"
-            code = POOL_TIMEOUT if isinstance(error, httpx.PoolTimeout) else "peer-unreachable"
-            raise UnavailableError(message, code=code) from error
-        except (httpx.TransportError, TimeoutError) as error:
-            raise InDoubtError(
-                f"no complete response from {self._policy.peer}: {type(error).__name__}"
-            ) from error
+        except TRANSFER_ERRORS as error:
+            reason = describe_transfer_error(error)
+            if attempt.is_sent:
+                raise InDoubtError(f"no complete response from {peer}: {reason}") from error
 
-        return response
+            code = POOL_TIMEOUT if isinstance(error, httpx.PoolTimeout) else "peer-unreachable"
+            raise UnavailableError(f"cannot connect to {peer}: {reason}", code=code) from error
 
     @contextmanager
     def _observe(self, request: httpx.Request, spans: ClientSpanRecorder) -> Iterator[Span]:
@@ -378,17 +397,3 @@ def forbid_change_in_transaction(request: httpx.Request, peer: str) -> None:
     """Raise `RuntimeError` inside a transaction, unless the request only reads. A rollback cannot undo even a PUT."""
     if request.method not in SAFE_METHODS:
         forbid_outside_change(f"send a {request.method} request to {peer}")
-
-
-async def _buffer(stream: httpx.AsyncByteStream) -> httpx.ByteStream:
-    """Read the body of a failed response, which releases its connection for the retry."""
-    body = bytearray()
-    async with aclosing(stream):
-        async for chunk in stream:
-            body += chunk
-            if len(body) > MAX_RESPONSE_BYTES:
-                raise InDoubtError(
-                    f"an error response exceeds {MAX_RESPONSE_BYTES} bytes",
-                    code="unusable-response",
-                )
-    return httpx.ByteStream(bytes(body))

@@ -6,12 +6,14 @@ See Brooker, "Exponential Backoff and Jitter", AWS, 2015, and docs/patterns/retr
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 import tenacity
 from msgspec.structs import replace
 from opentelemetry import trace
+from tenacity.stop import stop_base
 
 from dockyard.clock import Clock
 from dockyard.errors import InDoubtError, UnavailableError, get_retry_after
@@ -28,9 +30,13 @@ from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import record_error
 
+Backoff: TypeAlias = Callable[[tenacity.RetryCallState], float]
+"""A tenacity wait strategy, such as `tenacity.wait_fixed(2)`. It returns the seconds until the next attempt."""
+
 # The upper bound of the first random delay. It doubles with each retry, up to the maximum.
 FIRST_DELAY_SECONDS = 0.05
 MAX_DELAY_SECONDS = 1.0
+DEFAULT_BACKOFF = tenacity.wait_random_exponential(FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS)
 
 R = TypeVar("R")
 
@@ -43,7 +49,8 @@ async def call_with_retries(
     timeout_seconds: float,
     budget: "RetryBudget",
     clock: Clock,
-    max_total_delay_seconds: float = math.inf,
+    backoff: Backoff = DEFAULT_BACKOFF,
+    max_added_delay_seconds: float = math.inf,
 ) -> R:
     """Run an async call, retrying transient failures with backoff, and return its result or raise its last error.
 
@@ -57,7 +64,8 @@ async def call_with_retries(
         timeout_seconds: The time limit for all attempts and delays together. It can be infinite.
         budget: The budget that pays for the retries.
         clock: The source of time.
-        max_total_delay_seconds: The limit for the delays alone. It never interrupts an attempt.
+        backoff: Chooses the delay after each failure.
+        max_added_delay_seconds: The limit for the time that `Retry-After` adds to all delays together.
 
     Raises:
         UnavailableError: If no attempt had an effect.
@@ -71,15 +79,15 @@ async def call_with_retries(
     ends_at = clock.monotonic() + timeout_seconds
     budget.deposit()
 
-    jitter = tenacity.wait_random_exponential(FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS)
+    delays = _Delays(backoff)
     retry = tenacity.AsyncRetrying(
         sleep=clock.sleep,
         retry=tenacity.retry_if_exception(lambda error: _is_retryable(error, idempotent)),
-        wait=lambda state: max(jitter(state), _last_failure(state).retry_after_seconds or 0.0),
+        wait=delays.choose,
         stop=lambda state: (
             state.attempt_number >= max_attempts
             or clock.monotonic() + state.upcoming_sleep >= ends_at
-            or state.idle_for + state.upcoming_sleep >= max_total_delay_seconds
+            or delays.added_seconds >= max_added_delay_seconds
             or not budget.try_withdraw()
         ),
         before_sleep=partial(_record_retry, clock),
@@ -96,6 +104,30 @@ async def call_with_retries(
         raise InDoubtError(
             f"no response within {timeout_seconds:g} seconds", code="deadline-exceeded"
         ) from error
+
+
+@dataclass(slots=True)
+class _Delays:
+    """The delays of one call: its backoff, or a failure's `Retry-After` if that is longer."""
+
+    backoff: Backoff
+    added_seconds: float = 0.0
+
+    def choose(self, state: tenacity.RetryCallState) -> float:
+        backoff_seconds = self.backoff(state)
+        seconds = max(backoff_seconds, _last_failure(state).retry_after_seconds or 0.0)
+
+        self.added_seconds += seconds - backoff_seconds
+        return seconds
+
+
+def check_backoff(backoff: object) -> None:
+    """Raise `TypeError` unless `backoff` is a wait strategy. Otherwise the mistake would first show in an outage."""
+    is_other_strategy = isinstance(backoff, stop_base | tenacity.retry_base | tenacity.BaseRetrying)
+    if not callable(backoff) or isinstance(backoff, type) or is_other_strategy:
+        raise TypeError(
+            f"`backoff` must be a tenacity wait strategy, such as tenacity.wait_fixed(2), not {backoff!r}"
+        )
 
 
 def _is_retryable(error: BaseException, idempotent: bool) -> bool:

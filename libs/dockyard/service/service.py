@@ -83,7 +83,8 @@ from dockyard.resilience.admission_http import (
 )
 from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
-from dockyard.resilience.http_options import check_http_options
+from dockyard.resilience.http_client import check_http_options
+from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff, check_backoff
 from dockyard.saga.coordinator.api import Coordinator
 from dockyard.saga.declaration.builder import Saga
 from dockyard.service import embedding
@@ -744,13 +745,15 @@ class Service(Generic[S]):
 
         Args:
             peer: The name under which the settings' `peers` hold the base URL.
-            **options: Those of `httpx.AsyncClient`, such as `timeout`, which means what it does in httpx. Also
-                `max_attempts` (default 4), `deadline_seconds` for all attempts and redirects together (no
-                limit), `max_response_bytes` for a decoded body, streamed or not (16 MiB), `max_calls` for
+            **options: Those of `httpx.AsyncClient`, such as `timeout`, which means what it does in httpx. A `transport`
+                or one of `mounts` sends each attempt. Also `max_attempts` (default 4), a tenacity wait strategy as
+                `backoff` (random, up to 0.05 to 1 second), `deadline_seconds` for all attempts and redirects together
+                (no limit), `max_response_bytes` for a decoded body, streamed or not (16 MiB), `max_calls` for
                 concurrent calls (128), and a `dockyard.resilience.BreakerConfig` as `breaker`.
 
         Raises:
-            ValueError: For `base_url`, `http2`, `limits`, `mounts`, `transport`, a SOCKS proxy or an unknown option.
+            ValueError: For `base_url`, an unknown option, or both `proxy` and `transport`.
+            TypeError: If `backoff` is not a wait strategy.
         """
         check_http_options(peer, options)
         self.registry.http_peers.add(peer)
@@ -762,6 +765,7 @@ class Service(Generic[S]):
         *,
         credentials: grpc.ChannelCredentials | None = None,
         options: Sequence[tuple[str, Any]] = (),
+        backoff: Backoff = DEFAULT_BACKOFF,
     ) -> Resource[GrpcServiceClient]:
         """Declare a gRPC client with timeouts, retries for reads, a circuit breaker, a bulkhead and tracing.
 
@@ -774,10 +778,19 @@ class Service(Generic[S]):
             credentials: Only for `grpcs://`. Defaults to `grpc.ssl_channel_credentials()`.
             options: Only for an outside server. gRPC's channel options, such as
                 `[("grpc.max_reconnect_backoff_ms", 5000)]`.
+            backoff: A tenacity wait strategy for the delays between the attempts of `read`. Defaults to
+                `tenacity.wait_random_exponential(multiplier=0.05, max=1)`. If a delay would end after the call's
+                `timeout_seconds`, the call fails at once.
+
+        Raises:
+            TypeError: If `backoff` is not a wait strategy.
         """
+        check_backoff(backoff)
         self.registry.grpc_peers.add(peer)
         return self.resource(
-            lambda context: context.grpc_client(peer, credentials=credentials, options=options)
+            lambda context: context.grpc_client(
+                peer, credentials=credentials, options=options, backoff=backoff
+            )
         )
 
     def rate_limited(

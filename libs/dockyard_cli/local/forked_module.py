@@ -26,7 +26,7 @@ HANDLED_SIGNALS = (signal.SIGCHLD, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1
 PRELOADED_MODULES = (
     "dockyard.service.service",
     "dockyard.db.schema",
-    "dockyard.resilience.http_client",
+    "httpcore",
     "opentelemetry.exporter.otlp.proto.grpc.trace_exporter",
 )
 

@@ -3,6 +3,7 @@
 from tests.mutants.mutant import Mutant
 
 BREAKER_TESTS = "tests/simulation/test_breaker_counting.py"
+ATTEMPT_TESTS = "tests/integration/test_http_attempts.py"
 HTTP_LIMIT_TESTS = "tests/simulation/test_http_limits.py"
 CUSTOMER_LIMIT_TESTS = "tests/integration/order/test_customer_limits.py"
 LIMITER_OUTAGE_TESTS = "tests/integration/test_rate_limiter_outages.py"
@@ -226,11 +227,34 @@ MUTANTS = (
         (f"{HTTP_LIMIT_TESTS}::test_a_slow_download_is_cut_only_by_a_deadline",),
     ),
     Mutant(
-        "an upload has no write timeout",
-        "libs/dockyard/http/connection_pool.py",
-        'self.begin("write")',
-        'self.begin("read")',
-        (f"{HTTP_LIMIT_TESTS}::test_a_stalled_upload_is_a_write_timeout",),
+        "a paused process sends a request after its deadline",
+        "libs/dockyard/resilience/http_attempt.py",
+        "if self._is_expired():",
+        "if False:",
+        (
+            f"{ATTEMPT_TESTS}::test_a_process_that_is_paused_on_an_open_connection_writes_nothing_more",
+        ),
+    ),
+    Mutant(
+        "a request without a trace event counts as not sent",
+        "libs/dockyard/resilience/http_attempt.py",
+        "return self._has_written or not self._has_stopped_before_writing",
+        "return self._has_written",
+        (f"{ATTEMPT_TESTS}::test_a_request_that_is_cancelled_in_a_mock_counts_as_sent",),
+    ),
+    Mutant(
+        "a failure to connect hides an earlier write",
+        "libs/dockyard/resilience/http_attempt.py",
+        "self._has_written = True",
+        "pass",
+        (f"{ATTEMPT_TESTS}::test_a_failure_to_connect_after_a_write_does_not_hide_that_write",),
+    ),
+    Mutant(
+        "the limit on Retry-After cuts a backoff short",
+        "libs/dockyard/resilience/retry.py",
+        "self.added_seconds += seconds - backoff_seconds",
+        "self.added_seconds += seconds",
+        (f"{HTTP_LIMIT_TESTS}::test_no_hidden_limit_cuts_a_long_backoff_short",),
     ),
     Mutant(
         "Retry-After with a fraction is ignored",
@@ -242,7 +266,7 @@ MUTANTS = (
     Mutant(
         "stale HTTP connections stay in the pool",
         "libs/dockyard/http/connection_pool.py",
-        "if session is self._current:",
+        "if is_current and isinstance(error, BROKEN_CONNECTION_ERRORS):",
         "if False:",
         (
             "tests/integration/test_http_client.py::test_one_stale_connection_replaces_all_idle_ones",
@@ -250,9 +274,9 @@ MUTANTS = (
     ),
     Mutant(
         "a disconnect after the request counts as not sent",
-        "libs/dockyard/http/connection_pool.py",
-        " if not exchange.is_sent:",
-        " if True:",
+        "libs/dockyard/resilience/http_attempt.py",
+        "return self._has_written or not self._has_stopped_before_writing",
+        "return False",
         (
             "tests/integration/test_http_client.py::test_a_lost_response_is_in_doubt_and_not_retried_without_a_key",
         ),

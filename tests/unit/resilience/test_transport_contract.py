@@ -5,7 +5,9 @@ from typing import Any
 
 import httpx
 import pytest
+import tenacity
 
+from dockyard import Service
 from dockyard.resilience import ResilientTransport
 
 
@@ -15,6 +17,15 @@ def test_a_limit_of_zero_is_refused(option: str) -> None:
 
     with pytest.raises(ValueError, match=option):
         ResilientTransport("api", **options)
+
+
+@pytest.mark.parametrize("backoff", [2, None, tenacity.wait_fixed, tenacity.stop_after_attempt(3)])
+def test_a_backoff_that_is_no_wait_strategy_is_refused_at_the_declaration(backoff: Any) -> None:
+    service = Service("shop")
+
+    for declare in (ResilientTransport, service.http_client, service.grpc_client):
+        with pytest.raises(TypeError, match="tenacity wait strategy"):
+            declare("api", backoff=backoff)
 
 
 @pytest.mark.parametrize(
