@@ -7,6 +7,7 @@ import pytest
 import respx
 
 from dockyard import ExternalCall
+from dockyard.auth import DevelopmentIssuer
 from dockyard.testing import RunningSystem
 from examples.how_to.outside_api import Visa, VisaRequest, VisaSettings, apply, service
 
@@ -18,6 +19,7 @@ async def visas(system: RunningSystem) -> AsyncIterator[None]:
         database_url=system.platform.database_urls["visas"],
         peers={"consulate": "https://consulate.example"},
         consulate_api_key="test",
+        auth_development_key=DevelopmentIssuer().public_key,
         http_port=8000,  # `running` listens on no port.
         admin_http_port=8001,
     )
