@@ -18,8 +18,12 @@ shipping = Service("shipping")
 ORDERS = Topic("orders", events=[OrderPlaced], publishers=["order"], subscribers=["shipping"])
 order.publishes(ORDERS)
 
-# The limit is on the age of the events that shipping has not handled, not on their number.
-order.admission_control(max_lag_seconds={(ORDERS, "shipping"): 60})
+order.admission_control(
+    # The limit is on the age of the events that shipping has not handled, not on their number.
+    max_lag_seconds={(ORDERS, "shipping"): 60},
+    # Keep this well above the time that a healthy request takes. The default is 2.5.
+    max_latency_seconds=5,
+)
 
 
 @order.command()

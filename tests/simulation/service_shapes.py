@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from random import Random  # noqa: TID251  (seeded)
 
 from dockyard.errors import OverloadedError
-from dockyard.resilience.admission import AdmissionController
+from dockyard.resilience.admission import DEFAULT_MAX_LATENCY_SECONDS, AdmissionController
 from tests.support.virtual_time import LoopClock
 from tests.support.waiting import work_for
 
@@ -31,13 +31,23 @@ class Shape:
 
 
 class SimulatedService:
-    """A service behind admission control with its defaults, or without it as a control."""
+    """A service behind admission control, or without it as a control."""
 
-    def __init__(self, shape: Shape, *, seed: int = 1, is_protected: bool = True) -> None:
+    def __init__(
+        self,
+        shape: Shape,
+        *,
+        seed: int = 1,
+        is_protected: bool = True,
+        max_latency_seconds: float = DEFAULT_MAX_LATENCY_SECONDS,
+    ) -> None:
         self.shape = shape
         self.random = Random(seed)  # noqa: S311  (not used for security)
         self.busy_workers = 0
-        self.controller = AdmissionController("work", clock=LoopClock())
+        self.refusals = 0
+        self.controller = AdmissionController(
+            "work", clock=LoopClock(), max_latency_seconds=max_latency_seconds
+        )
         self._is_protected = is_protected
         self._pool = asyncio.Semaphore(shape.workers)
 
@@ -68,7 +78,10 @@ class SimulatedService:
         try:
             async with self.controller.slot() if self._is_protected else nullcontext():
                 await self._work()
-        except (OverloadedError, TimeoutError):
+        except OverloadedError:
+            self.refusals += 1
+            return False
+        except TimeoutError:
             return False
         return self.now - sent_at <= self.shape.patience_seconds
 

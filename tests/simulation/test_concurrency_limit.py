@@ -1,4 +1,4 @@
-"""Tests that admission control, with its defaults, keeps services of many shapes useful. They run in virtual time."""
+"""Tests that admission control keeps services of many shapes useful. They run in virtual time."""
 
 import asyncio
 import math
@@ -43,6 +43,12 @@ SHAPES = {
     "a tenth always times out": Shape(
         50, 50, lambda s: 9 if s.random.random() < 0.1 else 0.8, timeout_seconds=2
     ),
+}
+# These have enough workers for any load. Their capacity is only the rate at which requests arrive.
+SLOW_ROUTES = {
+    "median 4 s": Shape(10_000, 10, lambda s: s.random.lognormvariate(1.39, 0.5), math.inf),
+    "2 to 6 s": Shape(10_000, 20, lambda s: s.random.uniform(2, 6), math.inf),
+    "6 s": Shape(10_000, 15, lambda _: 6, math.inf),
 }
 MIN_GOODPUT_PERCENT = 85
 
@@ -97,6 +103,16 @@ def test_rejections_end_with_the_overload(name: str) -> None:
 
 def test_a_dependency_that_slows_down_at_light_load_causes_no_rejection() -> None:
     assert measure(SHAPES["100 workers, 100 ms, then 4 s"], (0.15, 120)) == 100
+
+
+@pytest.mark.parametrize("name", SLOW_ROUTES)
+def test_a_slow_route_with_a_declared_latency_is_served_from_the_start(name: str) -> None:
+    async def count_refusals(seed: int) -> int:
+        service = SimulatedService(SLOW_ROUTES[name], seed=seed, max_latency_seconds=15)
+        await service.measure_goodput((1, 60))
+        return service.refusals
+
+    assert [run_in_virtual_time(count_refusals(seed)) for seed in range(40)] == [0] * 40
 
 
 def test_requests_that_hang_do_not_use_up_the_slots() -> None:

@@ -28,7 +28,8 @@ Outgoing calls
 
 Without a service
     `rate_limit` and `admit` work on any FastAPI application, `ResilientTransport` in any `httpx.AsyncClient`, and
-    `CircuitBreaker` around any async call. They need no database and no setting.
+    `CircuitBreaker` around any async call. They need no database and no setting. For routes that take longer than two
+    seconds, call `admission_control(app, max_latency_seconds=15)`.
 """
 
 import lazy_loader

@@ -1,4 +1,5 @@
 from .admission import AdmissionController as AdmissionController
+from .admission_http import admission_control as admission_control
 from .admission_http import admit as admit
 from .admission_http import priority as priority
 from .circuit_breaker import BreakerConfig as BreakerConfig

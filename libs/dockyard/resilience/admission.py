@@ -237,8 +237,13 @@ class AdmissionController:
                 "component": self._name,
                 "limit": self._limit.limit,
                 "latency_seconds": latency_seconds,
+                "max_latency_seconds": self._queue_timeout_seconds,
             }
-            log.warning("admission control has begun to shed load", extra=extra)
+            log.warning(
+                "admission control has begun to shed load;"
+                " if the work is slow even without load, raise `max_latency_seconds` in `admission_control`",
+                extra=extra,
+            )
             self._limit.begin_shedding()
         self._last_shed_at = now
 

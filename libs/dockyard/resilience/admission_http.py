@@ -16,7 +16,7 @@ from starlette.datastructures import Headers
 from starlette.types import Scope
 
 from dockyard import validation
-from dockyard.auth.declarations import find_rules
+from dockyard.auth.declarations import find_mounted_apps, find_rules
 from dockyard.auth.routes import (
     APP_KEY,
     CALLER_HOOKS_KEY,
@@ -26,7 +26,13 @@ from dockyard.auth.routes import (
     identify,
 )
 from dockyard.clock import SystemClock
-from dockyard.errors import DockyardError, OverloadedError, RateLimitedError, UnauthenticatedError
+from dockyard.errors import (
+    DockyardError,
+    OverloadedError,
+    RateLimitedError,
+    StartupError,
+    UnauthenticatedError,
+)
 from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.matched_route import get_matched_route, route_path
 from dockyard.http.problem_details import IDEMPOTENCY_KEY, build_error_headers, to_problem_response
@@ -160,8 +166,9 @@ async def admit(_: Annotated[None, Depends(_hold_slot, scope="function")]) -> No
     The slot is held until the route's function returns, so a streamed body and background tasks are not limited. A
     function that hangs keeps its slot for a minute, so give its calls a timeout.
 
-    `Service.admission_control` changes those figures, and adds backpressure. In a gRPC servicer, use
-    `async with service.admission.slot()`.
+    If a healthy route can take longer than two seconds, set `max_latency_seconds` with `admission_control`. In a
+    service, use `Service.admission_control`, which also changes the other figures and adds backpressure. In a gRPC
+    servicer, use `async with service.admission.slot()`.
 
     The replay of a command is not refused, as long as the process refuses only a few requests per second.
 
@@ -169,6 +176,53 @@ async def admit(_: Annotated[None, Depends(_hold_slot, scope="function")]) -> No
         OverloadedError: If the service has no capacity; becomes 429 with ``Retry-After``. Without a service, it is an
             `HTTPException`.
     """
+
+
+def admission_control(app: FastAPI, *, max_latency_seconds: float) -> None:
+    """Set the latency that `admit` accepts in an application without a service. Call it where you create `app`.
+
+    All of the application's routes share one limit, so the value must suit the slowest. A mounted application has its
+    own limit, and needs its own call. An application that belongs to a service or runs one uses the service's limit:
+    call `Service.admission_control` instead, or the service does not start.
+
+    Example:
+        ```python
+        app = FastAPI()
+        admission_control(app, max_latency_seconds=15)
+
+        @app.get("/reports", dependencies=[Depends(admit)])
+        async def render_report(): ...
+        ```
+
+    Args:
+        app: The application whose routes use `admit`.
+        max_latency_seconds: The longest wait in the queue. The limit shrinks if requests take 80% of this. Choose well
+            above the latency of a healthy request, and about half of the clients' timeout. `admit` alone uses 2.5.
+
+    Raises:
+        ValueError: If the value is not positive and finite, or an earlier call has set another value.
+    """
+    earlier_seconds = getattr(app.state, "dockyard_max_latency_seconds", None)
+    if earlier_seconds not in (None, max_latency_seconds):
+        raise ValueError(
+            f"cannot set {max_latency_seconds=}, because the application already has {earlier_seconds};"
+            " its routes share one limit, so set one value that suits the slowest"
+        )
+
+    app.state.admission_controller = AdmissionController(
+        "requests", clock=SystemClock(), max_latency_seconds=max_latency_seconds
+    )
+    app.state.dockyard_max_latency_seconds = max_latency_seconds
+
+
+def forbid_own_admission_control(app: FastAPI) -> None:
+    """Raise `StartupError` if `admission_control` was called for an application that uses a service's limit."""
+    apps = [app, *find_mounted_apps(app)]
+    if any(hasattr(each.state, "dockyard_max_latency_seconds") for each in apps):
+        raise StartupError(
+            "`admission_control(app, ...)` has no effect, because these routes use the service's limit:"
+            " call `service.admission_control(max_latency_seconds=...)` instead"
+        )
 
 
 def priority(level: Priority) -> Dependency:

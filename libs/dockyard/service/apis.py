@@ -28,7 +28,7 @@ from dockyard.network.sockets import GrpcServerConnectionOptions, choose_connect
 from dockyard.process.dependency_check import check_dependency
 from dockyard.request.caller import Caller
 from dockyard.request.memory_budget import MIB
-from dockyard.resilience.admission_http import count_by_default
+from dockyard.resilience.admission_http import count_by_default, forbid_own_admission_control
 from dockyard.resilience.default_rate_limit import DefaultRateLimit
 from dockyard.resilience.rate_limiter import LocalRateLimiter, RateLimiter, open_rate_limiter
 from dockyard.service.fault_routes import create_fault_router
@@ -102,6 +102,7 @@ class ServiceApis:
 
         require_access_rules(self.app, self.admin_app)
         prepare_apps(self.app, self.admin_app)
+        forbid_own_admission_control(self.app)
 
         grpc_apis = context.get(self.create_grpc_apis)
         if grpc_apis.allows_users or not (is_embedded or has_only_own_authentication(self.app)):
@@ -223,6 +224,7 @@ class GrpcApis:
 async def _check_routes_again(app: FastAPI) -> AsyncIterator[None]:
     require_access_rules(app)
     prepare_apps(app)
+    forbid_own_admission_control(app)
     yield
 
 

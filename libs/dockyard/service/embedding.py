@@ -31,6 +31,7 @@ from dockyard.http.server import HttpServer
 from dockyard.network.sockets import bind_http
 from dockyard.process import failpoints
 from dockyard.request.metadata import BACKGROUND_METADATA, use_request_metadata
+from dockyard.resilience.admission_http import forbid_own_admission_control
 from dockyard.service.serve import ServiceComponents, create_admin_options, run_components
 from dockyard.settings import InvalidSettingsError, ServiceSettings, load_settings
 from dockyard.telemetry.logs import create_json_handler
@@ -119,6 +120,7 @@ def attach(app: FastAPI, service_app: FastAPI, settings: ServiceSettings) -> Ite
     wraps the middleware that it has built.
     """
     require_owned_keys(app)
+    forbid_own_admission_control(app)
     if any(authenticate in endpoint.rules for endpoint in iter_endpoints(app)):
         require_issuer(settings)
 

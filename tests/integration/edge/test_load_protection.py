@@ -5,13 +5,14 @@ from contextlib import asynccontextmanager
 
 import httpx
 import pytest
-from fastapi import Depends, Security
+from fastapi import Depends, FastAPI, Security
 from prometheus_client import REGISTRY
 
 from dockyard import IdempotencyKey, Service, ServiceSettings, Transaction, authenticate, rate_limit
+from dockyard.auth import protect
 from dockyard.errors import OverloadedError, RateLimitedError, StartupError
 from dockyard.request.metadata import Priority
-from dockyard.resilience import AdmissionController, admit
+from dockyard.resilience import AdmissionController, admission_control, admit
 from dockyard.resilience.admission_http import priority
 from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.gcra import REPLAY_QUOTA_FACTOR
@@ -201,6 +202,20 @@ async def test_declared_controller_sheds_requests(
             rejected = await client.post("/trips", headers={"Idempotency-Key": "new"})
         assert (rejected.status_code, rejected.headers["Retry-After"]) == (429, "1")
         assert (await client.post("/trips")).status_code == 200
+
+
+@pytest.mark.parametrize("is_mounted", [False, True])
+async def test_the_call_for_a_plain_application_stops_a_service(
+    is_mounted: bool, settings: ServiceSettings
+) -> None:
+    service = Service[ServiceSettings]("trips")
+    reports = FastAPI()
+    service.app.mount("/reports", protect(reports, Security(authenticate)))
+    admission_control(reports if is_mounted else service.app, max_latency_seconds=15)
+
+    with pytest.raises(StartupError, match=r"call `service\.admission_control"):
+        async with run(service, settings):
+            pass
 
 
 async def test_a_service_with_an_unknown_backlog_does_not_start(settings: ServiceSettings) -> None:

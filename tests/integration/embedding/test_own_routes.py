@@ -13,6 +13,7 @@ from dockyard import Caller, IdempotencyKey, Service, Transaction, authenticate,
 from dockyard.auth import access_rule, current_caller
 from dockyard.errors import StartupError
 from dockyard.request.metadata import RequestMetadata, use_request_metadata
+from dockyard.resilience import admission_control
 from tests.support.temp_databases import TempDatabaseManager
 from tests.support.timeouts import with_test_timeouts
 from tests.support.tokens import AUTH_SETTINGS, bearer
@@ -128,5 +129,14 @@ async def test_a_key_without_a_caller_or_an_issuer_stops_the_startup(
     other = FastAPI()
     other.post("/tickets", dependencies=rules)(post_ticket)
     with pytest.raises(StartupError, match=problem):
+        async with service.lifespan(other, database_url="postgresql://localhost/desk"):
+            pass
+
+
+async def test_a_concurrency_limit_beside_that_of_the_service_stops_the_startup() -> None:
+    other = FastAPI()
+    admission_control(other, max_latency_seconds=15)
+
+    with pytest.raises(StartupError, match=r"call `service\.admission_control"):
         async with service.lifespan(other, database_url="postgresql://localhost/desk"):
             pass

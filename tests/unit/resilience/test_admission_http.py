@@ -1,6 +1,7 @@
 """Tests of request priorities, load shedding and rate limits on the routes of an HTTP application."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
 from typing import Annotated
 
@@ -16,9 +17,18 @@ from dockyard.resilience.admission import (
     OVERLOAD_WINDOW_SECONDS,
     AdmissionController,
 )
-from dockyard.resilience.admission_http import admit, install_early_refusal, priority, rate_limit
+from dockyard.resilience.admission_http import (
+    admission_control,
+    admit,
+    install_early_refusal,
+    priority,
+    rate_limit,
+)
+from dockyard.resilience.concurrency_limit import INITIAL_LIMIT
 from dockyard.resilience.rate_limiter import LocalRateLimiter
 from tests.fakes.manual_clock import ManualClock
+from tests.support.virtual_time import run_in_virtual_time
+from tests.support.waiting import work_for
 
 
 async def show_priority() -> str:
@@ -152,6 +162,47 @@ async def test_admit_sheds_load_on_a_plain_application() -> None:
         "1",
     )
     assert {response.status_code for response in responses} == {200, 429}
+
+
+async def send_burst_to_slow_route(app: FastAPI) -> set[int]:
+    """Send one request more than a new limit has slots for, and return the statuses."""
+
+    @app.get("/reports", dependencies=[Depends(admit)])
+    async def render() -> None:
+        await work_for(6)
+
+    async with httpx.AsyncClient(
+        transport=httpx.ASGITransport(app), base_url="http://bank"
+    ) as client:
+        requests = [client.get("/reports") for _ in range(INITIAL_LIMIT + 1)]
+        return {response.status_code for response in await asyncio.gather(*requests)}
+
+
+def test_a_plain_application_can_declare_a_slow_route() -> None:
+    app = FastAPI()
+    admission_control(app, max_latency_seconds=15)
+
+    assert run_in_virtual_time(send_burst_to_slow_route(app)) == {200}
+
+
+def test_the_warning_about_a_slow_route_names_the_option(caplog: pytest.LogCaptureFixture) -> None:
+    assert run_in_virtual_time(send_burst_to_slow_route(FastAPI())) == {200, 429}
+    assert "raise `max_latency_seconds` in `admission_control`" in caplog.text
+
+
+@pytest.mark.parametrize("seconds", [0, -1, math.inf, math.nan])
+def test_an_invalid_latency_is_rejected_when_it_is_declared(seconds: float) -> None:
+    with pytest.raises(ValueError, match=f"max_latency_seconds={seconds}"):
+        admission_control(FastAPI(), max_latency_seconds=seconds)
+
+
+def test_an_application_has_one_latency() -> None:
+    app = FastAPI()
+    admission_control(app, max_latency_seconds=15)
+    admission_control(app, max_latency_seconds=15)  # A lifespan runs again in each test.
+
+    with pytest.raises(ValueError, match="already has 15; its routes share one limit"):
+        admission_control(app, max_latency_seconds=5)
 
 
 async def test_only_the_concurrency_limit_marks_its_refusals(
