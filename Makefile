@@ -265,7 +265,7 @@ lock: $(UV)
 	$(LOCK) $(UPGRADE) requirements/deploy.in -o requirements/deploy.txt
 	$(LOCK) $(UPGRADE) requirements/envoy.in -o requirements/envoy.txt
 	$(LOCK) $(UPGRADE) requirements/patroni.in -o requirements/patroni.txt
-	$(LOCK) $(UPGRADE) requirements/peers.in -o requirements/peers.txt
+	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/peers.in -o requirements/peers.txt
 	$(LOCK) $(UPGRADE) --no-annotate requirements/uv.in -o $(PROJECT_PINS)/uv.txt
 
 # Parts of the stages in tests/checks/stages.py.

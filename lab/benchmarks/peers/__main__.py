@@ -1,8 +1,8 @@
 """A benchmark of the same four-step saga on Dockyard, Restate and DBOS (`make bench-peers`).
 
-The steps run in a second service, and then in the engine's own process. Each round measures every engine at each load,
-in alternating order. Progress goes to stderr, and two Markdown tables go to stdout. The benchmark fails if a response
-or an effect in a database is wrong. See docs/explanation/performance.md.
+The steps run in a second service, with SQLAlchemy models and then as lean SQL. Each round measures every engine at
+each load, in alternating order. Progress goes to stderr, and two Markdown tables go to stdout. The benchmark fails if a
+response or an effect in a database is wrong. See docs/explanation/performance.md.
 """
 
 import argparse
@@ -21,14 +21,13 @@ from lab.benchmarks.peers.databases import run_postgres
 from lab.benchmarks.peers.engine_launcher import EngineLauncher
 from lab.benchmarks.peers.load_generator import RunningEngine, check_effects, measure
 from lab.benchmarks.peers.report import (
-    ACROSS_SERVICES,
     CLIENTS,
     DBOS,
     DOCKYARD,
     DOCKYARD_GROUPED,
-    FASTAPI,
-    IN_ONE_PROCESS,
+    LEAN_FORM,
     NO_ENGINE,
+    ORM_FORM,
     RESTATE,
     ResultsByEngine,
     format_table,
@@ -38,27 +37,14 @@ from lab.load.machine import describe_machine, format_machine
 from lab.load.sql_baseline import BaselineResult
 
 
-async def start_across_services(launcher: EngineLauncher) -> Mapping[str, RunningEngine]:
+async def start_engines(launcher: EngineLauncher) -> Mapping[str, RunningEngine]:
     return {
         DOCKYARD: await launcher.dockyard_across_services("dockyard"),
         DOCKYARD_GROUPED: await launcher.dockyard_across_services("grouped", group_commit=True),
-        RESTATE: await launcher.restate("restate", across_services=True),
-        DBOS: await launcher.dbos("dbos", across_services=True),
-        NO_ENGINE: await launcher.no_engine("plain", across_services=True),
+        RESTATE: await launcher.restate("restate"),
+        DBOS: await launcher.dbos("dbos"),
+        NO_ENGINE: await launcher.no_engine("plain"),
     }
-
-
-async def start_in_one_process(launcher: EngineLauncher) -> Mapping[str, RunningEngine]:
-    return {
-        DOCKYARD: await launcher.dockyard_in_one_process("dockyard"),
-        RESTATE: await launcher.restate("restate", across_services=False),
-        DBOS: await launcher.dbos("dbos", across_services=False),
-        FASTAPI: await launcher.fastapi("fastapi"),
-        NO_ENGINE: await launcher.no_engine("plain", across_services=False),
-    }
-
-
-STARTERS = {ACROSS_SERVICES: start_across_services, IN_ONE_PROCESS: start_in_one_process}
 
 
 async def run_benchmark(form: str, rounds: int, seconds: float) -> ResultsByEngine:
@@ -67,7 +53,8 @@ async def run_benchmark(form: str, rounds: int, seconds: float) -> ResultsByEngi
         print_stderr(f"{form}: starting PostgreSQL and the engines")
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="dockyard-peers-")))
         admin_url, postgres_pid = stack.enter_context(run_postgres(directory))
-        engines = await STARTERS[form](EngineLauncher(stack, directory, admin_url))
+        launcher = EngineLauncher(stack, directory, admin_url, uses_orm=form == ORM_FORM)
+        engines = await start_engines(launcher)
 
         results = await run_rounds(engines, postgres_pid, rounds, seconds)
 
@@ -115,7 +102,8 @@ def main(arguments: Sequence[str]) -> None:
         parser.error(f"--plot: the directory {options.plot.parent} does not exist")
 
     results = {
-        form: uvloop.run(run_benchmark(form, options.rounds, options.seconds)) for form in STARTERS
+        form: uvloop.run(run_benchmark(form, options.rounds, options.seconds))
+        for form in (ORM_FORM, LEAN_FORM)
     }
     machine = describe_machine()
 

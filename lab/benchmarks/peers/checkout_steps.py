@@ -1,7 +1,8 @@
-"""The workload that every engine runs: a checkout of four steps, each of which is one statement and one commit.
+"""The workload that every engine runs: a checkout of four steps, each of which is one commit.
 
-Shipping rejects every tenth order, and the first two steps are then compensated. Each statement is idempotent, so an
-engine may repeat it. This module also runs in the environment of Restate and DBOS, so it cannot import Dockyard.
+Shipping rejects every tenth order, and the first two steps are then compensated. The lean steps are here: each is one
+idempotent statement, so an engine may repeat it. `orm_steps` has the same steps with SQLAlchemy models. This module
+also runs in the environment of Restate and DBOS, so it cannot import Dockyard.
 """
 
 import asyncio
@@ -20,6 +21,8 @@ ENGINE_DATABASE = "PEERS_ENGINE_DATABASE"
 STEPS_SERVICE = "PEERS_STEPS_SERVICE"
 # The environment variable that makes Dockyard's actions use group commit, if it is not empty.
 GROUP_COMMIT = "PEERS_GROUP_COMMIT"
+# The environment variable that makes Dockyard's actions run the ORM steps, if it is not empty.
+USE_ORM = "PEERS_USE_ORM"
 # The environment variable that makes a service crash after its first commit, if it is not empty.
 CRASH_AFTER_COMMIT = "PEERS_CRASH_AFTER_COMMIT"
 
@@ -36,6 +39,9 @@ DDL = """
     CREATE TABLE payments (LIKE reservations INCLUDING ALL);
     CREATE TABLE shipments (LIKE reservations INCLUDING ALL);
     CREATE TABLE orders (LIKE reservations INCLUDING ALL);
+
+    -- Only `orm_steps_service` uses this table.
+    CREATE TABLE handled_keys (key text PRIMARY KEY);
 """
 INSERT = "INSERT INTO {} VALUES (:number, true) ON CONFLICT DO NOTHING"
 DEACTIVATE = "UPDATE {} SET is_active = false WHERE order_id = :number AND is_active"
@@ -73,7 +79,7 @@ def crash() -> None:
 
 
 class LocalSteps:
-    """The steps of the checkout in this process, on a connection pool that opens on first use."""
+    """The lean steps of the checkout in this process, on a connection pool that opens on first use."""
 
     def __init__(self) -> None:
         self._pool: Any = None

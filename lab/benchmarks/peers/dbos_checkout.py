@@ -5,9 +5,9 @@ import os
 from dbos import DBOS, SetWorkflowID
 
 from lab.benchmarks.peers.checkout_steps import ENGINE_DATABASE, asgi_app, checkout
-from lab.benchmarks.peers.steps_client import create_steps
+from lab.benchmarks.peers.steps_client import RemoteSteps
 
-steps = create_steps()
+steps = RemoteSteps()
 
 
 @DBOS.step(retries_allowed=True, max_attempts=10)

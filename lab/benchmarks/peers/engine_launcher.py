@@ -24,6 +24,7 @@ from lab.benchmarks.peers.checkout_steps import (
     GROUP_COMMIT,
     STEPS_DATABASE,
     STEPS_SERVICE,
+    USE_ORM,
 )
 from lab.benchmarks.peers.databases import create_database
 from lab.benchmarks.peers.load_generator import RunningEngine, check_effects, count_reserved_units
@@ -57,6 +58,7 @@ class EngineLauncher:
         directory: Gets the logs and Restate's data.
         admin_url: The URL with which databases are created.
         entry_point: The module that runs a Dockyard service, and its arguments.
+        uses_orm: Give the second process the ORM steps instead of the lean steps.
         loses_response: Check that an engine whose steps run in a second process recovers from a lost response.
     """
 
@@ -67,12 +69,14 @@ class EngineLauncher:
         admin_url: str,
         *,
         entry_point: Sequence[str] = ("dockyard",),
+        uses_orm: bool = False,
         loses_response: bool = True,
     ) -> None:
         self._stack = stack
         self._directory = directory
         self._admin_url = admin_url
         self._entry_point = entry_point
+        self._uses_orm = uses_orm
         self._loses_response = loses_response
 
     async def dockyard_across_services(
@@ -91,7 +95,10 @@ class EngineLauncher:
             "PEER_SECRETS": json.dumps({"checkout": secret}),
             "CALLERS": json.dumps(["checkout"]),
         }
-        environ = {GROUP_COMMIT: "1" if group_commit else ""}
+        environ = {
+            GROUP_COMMIT: "1" if group_commit else "",
+            USE_ORM: "1" if self._uses_orm else "",
+        }
         participant = await self._migrate(
             f"{name}_steps", "dockyard_participant", participant_settings, environ
         )
@@ -108,7 +115,7 @@ class EngineLauncher:
         return await self._add_steps_process(engine, participant)
 
     async def dockyard_in_one_process(self, name: str) -> RunningEngine:
-        """Start a Dockyard coordinator that runs the steps itself."""
+        """Start a Dockyard coordinator that runs the lean steps itself, for `make costs`."""
         steps_database = await self._create_steps_database(name)
         settings = {"DATABASE_URL": await create_database(self._admin_url, name)}
         program = await self._migrate(
@@ -116,9 +123,9 @@ class EngineLauncher:
         )
         return await self._start_engine(program, "/orders", steps_database)
 
-    async def restate(self, name: str, *, across_services: bool) -> RunningEngine:
+    async def restate(self, name: str) -> RunningEngine:
         """Start the Restate server, and the service that it calls."""
-        environ, steps_service = await self._prepare_steps(name, across_services=across_services)
+        environ, steps_service = await self._prepare_steps(name)
         service = _granian(
             f"{name}_service", "restate_checkout", environ, ("--interface", "asgi", "--http", "2")
         )
@@ -130,53 +137,26 @@ class EngineLauncher:
         await _wait_until(lambda: _try_register(admin_port, service.port))
 
         engine.pids = [*engine.pids, service_process.pid]
-        return await self._add_steps_process(engine, steps_service) if steps_service else engine
+        return await self._add_steps_process(engine, steps_service)
 
-    async def dbos(self, name: str, *, across_services: bool) -> RunningEngine:
+    async def dbos(self, name: str) -> RunningEngine:
         """Start a service that uses DBOS."""
-        environ, steps_service = await self._prepare_steps(name, across_services=across_services)
+        environ, steps_service = await self._prepare_steps(name)
         environ[ENGINE_DATABASE] = await create_database(self._admin_url, name)
 
         program = _granian(name, "dbos_checkout", environ)
         engine = await self._start_engine(program, "/", environ[STEPS_DATABASE])
-        return await self._add_steps_process(engine, steps_service) if steps_service else engine
+        return await self._add_steps_process(engine, steps_service)
 
-    async def no_engine(self, name: str, *, across_services: bool) -> RunningEngine:
+    async def no_engine(self, name: str) -> RunningEngine:
         """Start a service that only runs the steps in order. It cannot recover from a lost response."""
-        environ, steps_service = await self._prepare_steps(name, across_services=across_services)
+        environ, steps_service = await self._prepare_steps(name)
         program = _granian(name, "no_engine", environ)
         engine = await self._start_engine(program, "/", environ[STEPS_DATABASE])
 
-        if steps_service:
-            process = await self._start(steps_service)
-            engine.pids = [*engine.pids, process.pid]
+        process = await self._start(steps_service)
+        engine.pids = [*engine.pids, process.pid]
         return engine
-
-    async def fastapi(self, name: str) -> RunningEngine:
-        """Serve the steps with FastAPI and uvicorn, as Dockyard does, but without an engine."""
-        environ, _ = await self._prepare_steps(name, across_services=False)
-
-        port = free_port()
-        options = [
-            "--host",
-            HOST,
-            "--port",
-            str(port),
-            "--loop",
-            "uvloop",
-            "--http",
-            "httptools",
-            "--no-access-log",
-        ]
-        argv = [
-            sys.executable,
-            "-m",
-            "uvicorn",
-            *options,
-            "lab.benchmarks.peers.fastapi_checkout:app",
-        ]
-        program = Program(name, argv, environ, port)
-        return await self._start_engine(program, "/orders", environ[STEPS_DATABASE])
 
     async def _add_steps_process(self, engine: RunningEngine, program: Program) -> RunningEngine:
         """Start the process that runs an engine's steps, and place the first order.
@@ -208,15 +188,12 @@ class EngineLauncher:
     async def _create_steps_database(self, name: str) -> str:
         return await create_database(self._admin_url, f"{name}_steps", has_step_tables=True)
 
-    async def _prepare_steps(
-        self, name: str, *, across_services: bool
-    ) -> tuple[dict[str, str], Program | None]:
-        """Create the steps' database. Return the engine's environment, and the steps' service if there is one."""
+    async def _prepare_steps(self, name: str) -> tuple[dict[str, str], Program]:
+        """Create the steps' database. Return the engine's environment, and the service that runs the steps."""
         environ = {STEPS_DATABASE: await self._create_steps_database(name)}
-        if not across_services:
-            return environ, None
+        module = "orm_steps_service" if self._uses_orm else "lean_steps_service"
 
-        service = _granian(f"{name}_steps", "steps_service", environ)
+        service = _granian(f"{name}_steps", module, environ)
         return {**environ, STEPS_SERVICE: f"http://{HOST}:{service.port}/"}, service
 
     async def _migrate(

@@ -1,9 +1,9 @@
 """The checkout's steps without an engine. This shows their own cost; a crash would leave orders unfinished."""
 
 from lab.benchmarks.peers.checkout_steps import asgi_app, checkout
-from lab.benchmarks.peers.steps_client import create_steps
+from lab.benchmarks.peers.steps_client import RemoteSteps
 
-steps = create_steps()
+steps = RemoteSteps()
 
 
 async def place(number: int) -> str:

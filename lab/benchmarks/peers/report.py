@@ -11,14 +11,13 @@ from lab.charts import BLUE, GREEN, ORANGE, SKY, create_figure, save_figure, set
 from lab.load.sql_baseline import BaselineResult
 
 CLIENTS = (1, 16, 64)
-ACROSS_SERVICES = "Across services"
-IN_ONE_PROCESS = "In one process"
+ORM_FORM = "ORM steps"
+LEAN_FORM = "Lean steps"
 
 DOCKYARD = "Dockyard"
 DOCKYARD_GROUPED = "Dockyard, group commit"
 RESTATE = "Restate"
 DBOS = "DBOS"
-FASTAPI = "FastAPI, no engine"
 NO_ENGINE = "No engine"
 
 COLOURS = {DOCKYARD: BLUE, DOCKYARD_GROUPED: SKY, RESTATE: ORANGE, DBOS: GREEN}
@@ -37,8 +36,7 @@ def format_table(results: ResultsByEngine) -> str:
     for name, loads in results.items():
         rows.append([name, *(_format_medians(loads[clients]) for clients in CLIENTS)])
 
-    own_names = [name for name in (DOCKYARD, DOCKYARD_GROUPED) if name in results]
-    for peer, own in product((RESTATE, DBOS), own_names):
+    for peer, own in product((RESTATE, DBOS), (DOCKYARD, DOCKYARD_GROUPED)):
         ratios = [
             _format_ratios(results[own][clients], results[peer][clients]) for clients in CLIENTS
         ]
@@ -60,9 +58,8 @@ def save_chart(results_by_form: Mapping[str, ResultsByEngine], path: Path) -> No
 
 
 def _plot_throughput(axes: Axes, results: ResultsByEngine) -> None:
-    names = [name for name in COLOURS if name in results]
-    for index, name in enumerate(names):
-        offset = (index - (len(names) - 1) / 2) * BAR_WIDTH
+    for index, name in enumerate(COLOURS):
+        offset = (index - (len(COLOURS) - 1) / 2) * BAR_WIDTH
         positions = [load + offset for load in range(len(CLIENTS))]
         rates = [[result.orders_per_s for result in results[name][clients]] for clients in CLIENTS]
 

@@ -3,9 +3,9 @@
 import restate
 
 from lab.benchmarks.peers.checkout_steps import checkout
-from lab.benchmarks.peers.steps_client import create_steps
+from lab.benchmarks.peers.steps_client import RemoteSteps
 
-steps = create_steps()
+steps = RemoteSteps()
 orders = restate.Service("orders")
 
 

@@ -1,18 +1,21 @@
-"""The HTTP client of `steps_service`. It uses aiohttp, which needs much less CPU time than httpx."""
+"""The HTTP client of the second service. It uses aiohttp, which needs less CPU time than httpx.
+
+Import it only in the environment of Restate and DBOS, because Dockyard's environment does not have aiohttp.
+"""
 
 import json
 import os
 
 import aiohttp
 
-from lab.benchmarks.peers.checkout_steps import STEPS_SERVICE, LocalSteps
+from lab.benchmarks.peers.checkout_steps import STEPS_SERVICE
 
 
 class RemoteSteps:
-    """The steps of the checkout in another process."""
+    """The steps of the checkout in the service that the environment names."""
 
-    def __init__(self, url: str) -> None:
-        self._url = url
+    def __init__(self) -> None:
+        self._url = os.environ[STEPS_SERVICE]
         self._session: aiohttp.ClientSession | None = None
 
     async def run(self, step: str, number: int) -> bool:
@@ -22,9 +25,3 @@ class RemoteSteps:
 
         async with self._session.post(self._url, json={"step": step, "number": number}) as response:
             return bool(json.loads(await response.read()))
-
-
-def create_steps() -> LocalSteps | RemoteSteps:
-    """Return the steps of the service that the environment names, or else those of this process."""
-    url = os.environ.get(STEPS_SERVICE)
-    return RemoteSteps(url) if url else LocalSteps()

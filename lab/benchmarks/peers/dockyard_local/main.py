@@ -1,4 +1,7 @@
-"""The checkout as a Dockyard saga whose steps run in the coordinator's own process, as external steps."""
+"""The checkout as a Dockyard saga whose steps run in the coordinator's own process, as external steps.
+
+`make costs` counts its work. It is not compared with the other engines.
+"""
 
 from dockyard import ExternalCall, RejectedError, Saga, SagaRun, Service
 from lab.benchmarks.peers.checkout_steps import LocalSteps

@@ -9,15 +9,18 @@ from lab.benchmarks.peers.checkout_steps import (
     CRASH_AFTER_COMMIT,
     GROUP_COMMIT,
     STATEMENTS,
+    USE_ORM,
     crash,
     rejects,
 )
 from lab.benchmarks.peers.dockyard_contracts import AUTHORIZE, CONFIRM, RESERVE, SHIP, Order
+from lab.benchmarks.peers.orm_steps import ORM_STEPS
 
 FIXED_STATEMENTS = {step: text(statement) for step, statement in STATEMENTS.items()}
 
 service = Service("steps")
 group_commit = bool(os.environ.get(GROUP_COMMIT))
+uses_orm = bool(os.environ.get(USE_ORM))
 should_crash = bool(os.environ.get(CRASH_AFTER_COMMIT))
 
 
@@ -57,6 +60,10 @@ async def run_step(tx: Transaction, step: str, order: Order) -> None:
     if rejects(step, order.number):
         raise RejectedError("the carrier rejected the shipment", code="shipment-rejected")
 
-    await tx.connection.execute(FIXED_STATEMENTS[step], {"number": order.number})
+    if uses_orm:
+        await ORM_STEPS[step](tx.session, order.number)
+    else:
+        await tx.connection.execute(FIXED_STATEMENTS[step], {"number": order.number})
+
     if should_crash:
         tx.after_commit(crash)

@@ -1,4 +1,4 @@
-"""The second service of Restate and DBOS, which runs one step for each HTTP request."""
+"""The second service of Restate and DBOS for the lean steps: one statement for each request, and no web framework."""
 
 import os
 
