@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import ssl
+import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any
@@ -182,6 +183,86 @@ async def test_a_process_that_is_paused_on_an_open_connection_writes_nothing_mor
 
     assert b"charge" not in data
     assert bool(data) is is_sent
+
+
+async def test_no_other_task_runs_between_the_check_of_the_deadline_and_the_write(
+    open_client: OpenClient,
+) -> None:
+    loop = asyncio.get_running_loop()
+    received = asyncio.Future[bytes]()
+
+    def read_at_once() -> None:
+        connection, _ = listener.accept()
+        with connection, suppress(TimeoutError):
+            connection.settimeout(WAIT_TIMEOUT_SECONDS)
+            received.set_result(connection.recv(4))
+
+    async def block_loop_next(event: str, info: dict[str, Any]) -> None:
+        if event == "http11.send_request_headers.started":
+            loop.call_soon(read_at_once)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        async with open_client(f"http://127.0.0.1:{listener.getsockname()[1]}") as client:
+            call = client.post("/", extensions={"trace": block_loop_next})
+            await assert_sent(call, is_sent=True)
+
+    assert received.result() == b"POST"
+
+
+async def test_a_large_body_is_cut_off_at_the_deadline(
+    open_client: OpenClient, clock: ManualClock
+) -> None:
+    class PausingTransport(httpx.AsyncBaseTransport):
+        async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+            assert isinstance(request.stream, httpx.AsyncByteStream)
+            async for _ in request.stream:
+                clock.advance(WAIT_TIMEOUT_SECONDS)
+            return httpx.Response(200)
+
+    async with open_client(URL, PausingTransport()) as client:
+        with use_request_metadata(RequestMetadata(deadline=WAIT_TIMEOUT_SECONDS)):
+            await assert_sent(client.post("/", content=bytes(1_000_000)), is_sent=True)
+
+
+async def test_a_request_is_unsent_if_a_proxy_drops_its_tunnel(open_client: OpenClient) -> None:
+    async def drop(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+
+    async with (
+        serve(drop) as proxy,
+        open_client("https://127.0.0.1:1", httpx.AsyncHTTPTransport(proxy=proxy)) as client,
+    ):
+        await assert_sent(client.post("/"), is_sent=False)
+
+
+async def test_an_outage_behind_the_transport_is_no_proof(open_client: OpenClient) -> None:
+    def fail_after_an_effect(request: httpx.Request) -> httpx.Response:
+        raise UnavailableError("the API's own database is down")
+
+    async with open_client(URL, httpx.MockTransport(fail_after_an_effect)) as client:
+        await assert_sent(client.post("/"), is_sent=True)
+
+
+async def test_the_error_for_an_invalid_header_does_not_quote_it(open_client: OpenClient) -> None:
+    headers = {"Authorization": "Bearer hunter2\n"}
+
+    async with serve(KeepAliveServer().handle) as url, open_client(url) as client:
+        with pytest.raises(httpx.LocalProtocolError) as raised:
+            await client.get("/", headers=headers)
+
+    assert "hunter2" not in "".join(traceback.format_exception(raised.value))
+
+
+async def test_a_mount_without_a_transport_bypasses_the_proxy() -> None:
+    server = KeepAliveServer()
+    server.may_respond.set()
+    options: dict[str, Any] = {"proxy": URL, "mounts": {"all://127.0.0.1": None}, "timeout": None}
+
+    async with (
+        serve(server.handle) as url,
+        ResilientHttpClient(url, CallPolicy("api"), **options) as client,
+    ):
+        assert (await client.get("/")).is_success
 
 
 async def test_a_paused_upload_is_not_completed(

@@ -318,10 +318,13 @@ def test_no_timeout_keeps_a_deadline_that_the_caller_has_set(our_client: OpenCli
 
 
 @both_clients
-def test_uploads_whose_source_fails_do_not_fail_the_next_calls(our_client: OpenClient) -> None:
+@pytest.mark.parametrize("error", [FileNotFoundError(), httpx.ReadError("a download has failed")])
+def test_uploads_whose_source_fails_do_not_fail_the_next_calls(
+    our_client: OpenClient, error: Exception
+) -> None:
     async def produce() -> AsyncIterator[bytes]:
         yield b"part"
-        raise FileNotFoundError
+        raise error
 
     async def upload_and_call(client: httpx.AsyncClient) -> Call:
         for _ in range(10):

@@ -174,9 +174,8 @@ class _ResponseBody(httpx.AsyncByteStream):
 
         try:
             await self._stream.aclose()
-        except (
-            BaseException
-        ) as closing_error:  # A cancellation can leave the transport half closed.
+        except BaseException as closing_error:
+            # A cancellation can leave the transport half closed.
             error = error or closing_error
             raise
         finally:

@@ -5,15 +5,15 @@ from typing import Any
 
 import httpx
 
-from dockyard.errors import UnavailableError
 from dockyard.http.client_errors import NOT_SENT_ERRORS
-from dockyard.resilience.breaker_call import REQUEST_BODY_NOTE
 
-# The events of httpx's request extension `trace`, without their prefix, such as `http11.` or `http2.`.
-WRITE_EVENTS = frozenset({"send_request_headers.started", "send_request_body.started"})
-CONNECT_FAILURE_EVENTS = frozenset(
-    {"connect_tcp.failed", "connect_unix_socket.failed", "start_tls.failed"}
+# httpx's request extension `trace` reports these steps, in events such as `http11.send_request_headers.started`.
+CONNECTING_STEPS = frozenset(
+    {"connect_tcp", "connect_unix_socket", "setup_socks5_connection", "start_tls"}
 )
+WRITING_STEPS = frozenset({"send_request_headers", "send_request_body"})
+# A larger body is written in parts. Each part has its own write timeout and its own check of the deadline.
+MAX_PART_BYTES = 64 * 1024
 
 
 class _DeadlineError(TimeoutError):
@@ -21,7 +21,7 @@ class _DeadlineError(TimeoutError):
 
 
 # Each proves that the request was not sent, unless a write came before it.
-STOPPING_ERRORS = (*NOT_SENT_ERRORS, httpx.UnsupportedProtocol, UnavailableError, _DeadlineError)
+STOPPING_ERRORS = (*NOT_SENT_ERRORS, httpx.UnsupportedProtocol, _DeadlineError)
 
 
 class HttpAttempt:
@@ -40,14 +40,21 @@ class HttpAttempt:
         self._is_expired = is_expired
         self._callers_trace = request.extensions.get("trace")
 
-        self._has_written = False
-        self._has_stopped_before_writing = False
+        self._upload: _Upload | None = None
         self._new_connection: Any = None
+        self._is_connecting = False
+        self._was_stopped = False
+        self._has_written = False
 
     @property
     def is_sent(self) -> bool:
         """Whether the server may have received the request. Read it after `send` has ended."""
-        return self._has_written or not self._has_stopped_before_writing
+        return self._has_written or not (self._is_connecting or self._was_stopped)
+
+    @property
+    def is_waiting_for_source(self) -> bool:
+        """Whether the attempt has ended because the source of an upload failed or stalled."""
+        return self._upload is not None and self._upload.is_waiting_for_source
 
     async def send(self, transport: httpx.AsyncBaseTransport) -> httpx.Response:
         """Send the request, and return the response with its body unread.
@@ -60,51 +67,45 @@ class HttpAttempt:
         source = request.stream
         extensions = request.extensions
 
-        upload = None
-        if isinstance(source, httpx.AsyncByteStream) and not isinstance(source, httpx.ByteStream):
-            upload = _Upload(source, self._begin_write)
-            request.stream = upload
+        if isinstance(source, httpx.AsyncByteStream) and not _is_one_part(source):
+            self._upload = _Upload(source, self._begin_write)
+            request.stream = self._upload
         request.extensions = {**extensions, "trace": self._trace}
 
         try:
             self._check_deadline()
-            return await transport.handle_async_request(request)
-        except BaseException as error:
-            if isinstance(error, STOPPING_ERRORS):
-                self._has_stopped_before_writing = True
-            if upload and upload.is_waiting_for_source:
-                # The source has failed or stalled, which must not count against the breaker.
-                error.add_note(REQUEST_BODY_NOTE)
+            response = await transport.handle_async_request(request)
+        except STOPPING_ERRORS:
+            self._was_stopped = True
             raise
         finally:
             request.extensions = extensions
-            if request.stream is upload:  # `Request.aread` replaces the stream with its content.
+            if request.stream is self._upload:  # `Request.aread` replaces the stream.
                 request.stream = source
+
+        self._has_written = True
+        return response
 
     async def _trace(self, event: str, info: dict[str, Any]) -> None:
         if self._callers_trace:
             await self._callers_trace(event, info)
 
-        name = event.partition(".")[2]
-        if name in CONNECT_FAILURE_EVENTS:  # Includes a cancellation while the client connects.
-            self._has_stopped_before_writing = True
-        elif name.endswith(".started"):
-            self._has_stopped_before_writing = (
-                False  # The transport goes on, as with its `retries`.
-            )
+        step, _, outcome = event.partition(".")[2].partition(".")
+        if outcome == "started" and step != "response_closed":
+            self._is_connecting = step in CONNECTING_STEPS or self._opens_tunnel(info)
+            if step in WRITING_STEPS and not self._is_connecting:
+                self._begin_write()
 
-        if name in WRITE_EVENTS and not self._is_for_proxy(info["request"].method):
-            self._begin_write()
-
-        # If the TLS handshake is cancelled, httpcore leaves the socket open.
-        if name == "connect_tcp.complete":
+        # If a handshake is cancelled, httpcore leaves its socket open.
+        if step == "connect_tcp" and outcome == "complete":
             self._new_connection = info["return_value"]
-        elif name == "start_tls.failed" and self._new_connection:
+        elif step in CONNECTING_STEPS and outcome == "failed" and self._new_connection:
             await self._new_connection.aclose()
 
-    def _is_for_proxy(self, method: bytes) -> bool:
-        """Return whether a write opens a proxy's tunnel, and so is a part of connecting."""
-        return method == b"CONNECT" and self._request.method != "CONNECT"
+    def _opens_tunnel(self, info: dict[str, Any]) -> bool:
+        """Return whether a step belongs to the request with which httpcore asks a proxy for a tunnel."""
+        is_connect = "request" in info and info["request"].method == b"CONNECT"
+        return is_connect and self._request.method != "CONNECT"
 
     def _begin_write(self) -> None:
         self._check_deadline()
@@ -116,8 +117,12 @@ class HttpAttempt:
             raise _DeadlineError
 
 
+def _is_one_part(body: httpx.AsyncByteStream) -> bool:
+    return isinstance(body, httpx.ByteStream) and sum(map(len, body)) <= MAX_PART_BYTES
+
+
 class _Upload(httpx.AsyncByteStream):
-    """A streamed request body that calls `before_write` before each part, and before its end."""
+    """A request body that calls `before_write` before each part, and before its end."""
 
     def __init__(self, source: httpx.AsyncByteStream, before_write: Callable[[], None]) -> None:
         self._source = source
@@ -126,10 +131,11 @@ class _Upload(httpx.AsyncByteStream):
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         self.is_waiting_for_source = True
-        async for chunk in self._source:
+        async for data in self._source:
             self.is_waiting_for_source = False
-            self._before_write()
-            yield chunk
+            for start in range(0, len(data), MAX_PART_BYTES):
+                self._before_write()
+                yield data[start : start + MAX_PART_BYTES]
             self.is_waiting_for_source = True
 
         self.is_waiting_for_source = False

@@ -6,6 +6,7 @@ import ssl
 from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import partial
 from http.cookiejar import CookieJar
 from pathlib import Path
 from typing import Any
@@ -33,8 +34,8 @@ POLICY_OPTIONS = frozenset(
     {"max_attempts", "backoff", "breaker", "max_calls", "deadline_seconds", "max_response_bytes"}
 )
 HTTPX_OPTIONS = frozenset(inspect.signature(httpx.AsyncClient).parameters)
-# The options from which httpx creates its transport.
-CONNECTION_OPTIONS = ("verify", "cert", "proxy", "limits", "http1", "http2")
+# The options, beside `proxy`, from which httpx creates its transport.
+CONNECTION_OPTIONS = ("verify", "cert", "limits", "http1", "http2")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -98,24 +99,26 @@ class ResilientHttpClient(httpx.AsyncClient):
             )
 
         # Given `proxy`, httpx would create a transport of its own, and bypass the call policy.
+        trust_env = options.get("trust_env", True)
+        proxy = options.pop("proxy", None) or (proxy_for(base_url) if trust_env else None)
         connection_options = {
             name: options.pop(name) for name in CONNECTION_OPTIONS if name in options
         }
-        transport = options.pop("transport", None) or _create_transport(
-            base_url, policy.max_calls, options.get("trust_env", True), **connection_options
-        )
+        create = partial(_create_transport, policy.max_calls, trust_env, **connection_options)
+
+        # As in httpx, a mount without a transport bypasses the proxy.
+        transport = options.pop("transport", None)
         mounts = {
-            pattern: protect(mounted) if mounted else None
+            pattern: protect(mounted or transport or create())
             for pattern, mounted in (options.pop("mounts", None) or {}).items()
         }
 
+        # With `http2`, httpx checks that its extra is installed.
         super().__init__(
             base_url=base_url,
-            transport=protect(transport),
+            transport=protect(transport or create(proxy=proxy)),
             mounts=mounts,
-            http2=connection_options.get(
-                "http2", False
-            ),  # httpx then checks that `h2` is installed.
+            http2=connection_options.get("http2", False),
             **options,
         )
         self.cookies = options.get("cookies")
@@ -210,8 +213,7 @@ def check_http_options(peer: str, options: Mapping[str, Any]) -> None:
     check_backoff(options.get("backoff", DEFAULT_BACKOFF))
 
 
-def _create_transport(  # noqa: PLR0913  (httpx's options)
-    base_url: str,
+def _create_transport(
     max_calls: int,
     trust_env: bool,
     *,
@@ -224,8 +226,6 @@ def _create_transport(  # noqa: PLR0913  (httpx's options)
 ) -> httpx.AsyncBaseTransport:
     context = _create_ssl_context(verify, cert, trust_env=trust_env)
     limits = limits or httpx.Limits(max_connections=max_calls)
-    if not proxy and trust_env:
-        proxy = proxy_for(base_url)
 
     if http2:
         # Requests share one connection, so they need one transport.

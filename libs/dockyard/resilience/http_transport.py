@@ -22,12 +22,11 @@ from dockyard.http.client_errors import (
 from dockyard.http.connection_pool import HttpClientConnectionPool
 from dockyard.request.client_spans import ClientSpanRecorder
 from dockyard.request.sent_requests import begin_request
-from dockyard.resilience.breaker_call import SingleRequestKey
+from dockyard.resilience.breaker_call import REQUEST_BODY_NOTE, SingleRequestKey
 from dockyard.resilience.call_policy import MAX_CONCURRENT_CALLS, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.failure_classification import (
     EARLIER_ATTEMPT_IN_DOUBT,
-    INVALID_REQUEST_ERRORS,
     MAX_RETRY_AFTER_SECONDS,
     response_failure,
 )
@@ -286,6 +285,10 @@ class ResilientTransport(httpx.AsyncBaseTransport):
                     response.stream = await self._receive_body(response, response.stream)
         except BaseException as error:  # Includes a cancellation.
             call.attempt_errors.append(error)
+            if attempt.is_waiting_for_source:
+                # The breaker does not count the caller's own fault.
+                error.add_note(REQUEST_BODY_NOTE)
+
             if attempt.is_sent:
                 call.is_in_doubt = True
             else:
@@ -312,7 +315,16 @@ class ResilientTransport(httpx.AsyncBaseTransport):
         peer = self._policy.peer
         try:
             yield
-        except (DockyardError, *INVALID_REQUEST_ERRORS):
+        except httpx.LocalProtocolError:
+            # httpx's own text quotes the header, which may be a secret with a line break at its end.
+            message = f"the request to {peer} has an invalid method or header"
+            raise httpx.LocalProtocolError(message) from None
+        except UnavailableError as error:
+            # It comes from other code that the transport has run, and is about another request.
+            if not attempt.is_sent:
+                raise
+            raise InDoubtError(f"no response from {peer}: {error.message}") from error
+        except (DockyardError, httpx.UnsupportedProtocol):
             raise
         except TRANSFER_ERRORS as error:
             reason = describe_transfer_error(error)

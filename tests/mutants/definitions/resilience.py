@@ -238,15 +238,15 @@ MUTANTS = (
     Mutant(
         "a request without a trace event counts as not sent",
         "libs/dockyard/resilience/http_attempt.py",
-        "return self._has_written or not self._has_stopped_before_writing",
+        "return self._has_written or not (self._is_connecting or self._was_stopped)",
         "return self._has_written",
         (f"{ATTEMPT_TESTS}::test_a_request_that_is_cancelled_in_a_mock_counts_as_sent",),
     ),
     Mutant(
         "a failure to connect hides an earlier write",
         "libs/dockyard/resilience/http_attempt.py",
-        "self._has_written = True",
-        "pass",
+        "return self._has_written or not (",
+        "return not (",
         (f"{ATTEMPT_TESTS}::test_a_failure_to_connect_after_a_write_does_not_hide_that_write",),
     ),
     Mutant(
@@ -275,7 +275,7 @@ MUTANTS = (
     Mutant(
         "a disconnect after the request counts as not sent",
         "libs/dockyard/resilience/http_attempt.py",
-        "return self._has_written or not self._has_stopped_before_writing",
+        "return self._has_written or not (self._is_connecting or self._was_stopped)",
         "return False",
         (
             "tests/integration/test_http_client.py::test_a_lost_response_is_in_doubt_and_not_retried_without_a_key",
