@@ -39,6 +39,7 @@ from dockyard.grpc.errors import STATUS_DETAILS_KEY
 from dockyard.idempotency.barrier import Operation
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.request.metadata import Priority, RequestMetadata, use_request_metadata
+from dockyard.request.sent_requests import track_requests
 from dockyard.resilience import GrpcServiceClient
 from dockyard_cli.deployment_secrets import SecretsDirectory
 from tests.conftest import DatabaseFactory
@@ -258,15 +259,27 @@ async def test_a_refusal_of_a_lookup_is_not_the_answer_of_its_handler(url: str, 
         await shop.execute(action, "t1", Order())
 
 
-@pytest.mark.parametrize("metadata", [[("Idempotency-Key", "k")], [("name", "Zoë")], {"id": "7"}])
+@pytest.mark.parametrize(
+    "metadata",
+    [
+        [("Idempotency-Key", "k")],
+        [("name", "Zoë")],
+        [("name", "Zoë".encode())],
+        [("id", 7)],
+        [("id", None)],
+        [("id-bin", "7")],
+        {"id": "7"},
+    ],
+)
 async def test_invalid_metadata_is_refused_before_the_call(
     bank: Bank, client: GrpcServiceClient, metadata: object
 ) -> None:
     breaker = use_new_breaker(client, failures=1)
-    with pytest.raises((TypeError, ValueError), match="metadata"):
+    with track_requests() as requests, pytest.raises((TypeError, ValueError), match="metadata"):
         await send(client, metadata=metadata)
 
     assert (bank.calls, breaker.state) == ([], "closed")
+    assert not requests.tasks
 
 
 async def test_a_response_that_cannot_be_parsed_is_in_doubt(client: GrpcServiceClient) -> None:

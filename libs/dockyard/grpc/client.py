@@ -165,7 +165,7 @@ async def call_unary(
 
 
 def check_metadata(metadata: Sequence[tuple[str, str | bytes]]) -> None:
-    """Raise `ValueError` for metadata that gRPC would refuse only after the call has started, as if a server failed."""
+    """Raise `TypeError` or `ValueError` for metadata that gRPC would refuse only after the call has started."""
     if isinstance(metadata, dict):
         raise TypeError(
             "`metadata` takes pairs of a name and a value: pass `list(mapping.items())`"
@@ -176,8 +176,20 @@ def check_metadata(metadata: Sequence[tuple[str, str | bytes]]) -> None:
             raise ValueError(
                 f"the metadata name {name!r} may have only lowercase letters, digits and _ . -"
             )
-        if isinstance(value, str) and not (value.isascii() and value.isprintable()):
-            raise ValueError(f"the value of the metadata {name} must be printable ASCII")
+        _check_metadata_value(name, value)
+
+
+def _check_metadata_value(name: str, value: object) -> None:
+    if name.endswith("-bin"):
+        if not isinstance(value, bytes):
+            raise TypeError(f"the value of the metadata {name} must be bytes")
+        return
+
+    text = value.decode("latin-1") if isinstance(value, bytes) else value
+    if not isinstance(text, str):
+        raise TypeError(f"the value of the metadata {name} must be a string")
+    if not (text.isascii() and text.isprintable()):
+        raise ValueError(f"the value of the metadata {name} must be printable ASCII")
 
 
 def describe_address(address: str) -> dict[str, str | int]:
