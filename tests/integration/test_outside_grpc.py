@@ -282,6 +282,21 @@ async def test_invalid_metadata_is_refused_before_the_call(
     assert not requests.tasks
 
 
+@pytest.mark.parametrize("request_", [{"code": 7}, Order(), None])
+async def test_a_request_that_is_not_a_message_is_refused_before_the_call(
+    bank: Bank, client: GrpcServiceClient, request_: object
+) -> None:
+    def create_method(channel: Any) -> Any:
+        serialize = status_pb2.Status.SerializeToString
+        return channel.unary_unary("/bank.Bank/Charge", request_serializer=serialize)
+
+    with track_requests() as requests, pytest.raises(TypeError, match="cannot be serialised"):
+        await client.send(client.stub(create_method), request_, math.inf)
+
+    assert bank.calls == []
+    assert not requests.tasks
+
+
 async def test_a_response_that_cannot_be_parsed_is_in_doubt(client: GrpcServiceClient) -> None:
     def create_method(channel: Any) -> Any:
         parse = status_pb2.Status.FromString

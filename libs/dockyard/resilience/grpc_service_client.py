@@ -195,7 +195,11 @@ class GrpcServiceClient:
     ) -> Iterator[_GrpcCall]:
         """Yield a new call, record its spans, and convert its error to one that says whether it was sent."""
         check_metadata(metadata)
-        name = method.name if isinstance(method, _GuardedMethod) else "grpc"
+        name = "grpc"
+        if isinstance(method, _GuardedMethod):
+            method.check_request(request)
+            name = method.name
+
         attributes = {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}
         deadline = Deadline(min(_monotonic() + timeout_seconds, current_request().deadline))
 
@@ -270,7 +274,7 @@ class _GuardedChannel:
 
     def _create_method(self, kind: str, path: str, *args: Any, **kwargs: Any) -> "_GuardedMethod":
         method = getattr(self._channel, kind)(path, *args, **kwargs)
-        return _GuardedMethod(path.removeprefix("/"), method)
+        return _GuardedMethod(path.removeprefix("/"), method, kwargs.get("request_serializer"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +283,19 @@ class _GuardedMethod:
 
     name: str
     method: Callable[..., Any]
+    serialize: Callable[[Any], bytes] | None
+
+    def check_request(self, request: Any) -> None:
+        """Raise `TypeError` for a request that is not a message. gRPC would log the error and send an empty one."""
+        if self.serialize is None:
+            return
+
+        try:
+            self.serialize(request)
+        except (TypeError, AttributeError) as error:
+            raise TypeError(
+                f"the request of {self.name} cannot be serialised: pass its message, not a {type(request).__name__}"
+            ) from error
 
     def __call__(self, *request: Any, **options: Any) -> Any:
         forbid_outside_change(f"call the gRPC method /{self.name}")
