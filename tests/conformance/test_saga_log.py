@@ -165,7 +165,7 @@ def _postgres_backend(database: Database) -> SagaLogUnderTest:
 @asynccontextmanager
 async def _postgres(make_database: MakeDatabase) -> AsyncIterator[Database]:
     database = Database(
-        await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test", cache_plans=True
+        await make_database("saga-log", seed_sql=("SELECT 1",)), 4, "test", force_index_plans=True
     )
     yield database
     await database.close()

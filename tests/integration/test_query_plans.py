@@ -7,11 +7,18 @@ from datetime import UTC, datetime
 
 import asyncpg
 import pytest
+from sqlalchemy import text
 
 from dockyard import Service
+from dockyard.choreography.deferred_events import DELETE_EVENTS
+from dockyard.db.batch_sql import text_arrays, text_with_hidden_arrays
 from dockyard.db.database import Database
+from dockyard.idempotency.postgres_barrier import STORE_RESULTS
 from dockyard.jobs.queue import JobKind, JobQueue
 from dockyard.jobs.table import Job
+from dockyard.messaging.reconciliation import PURGE, SELECT_STREAM_STATES
+from dockyard.participant.action_handler import SELECT_STEP_RESULTS
+from dockyard.participant.holds import DELETE_HOLDS, LOCK_HOLDS
 from dockyard.saga.log.entries import Ended
 from dockyard.saga.log.interface import LogAppendRequest, LogRecord, Room, SagaInstance
 from dockyard.saga.log.postgres import PostgresSagaLog, insert_sagas
@@ -29,6 +36,7 @@ from tests.support.waiting import until
 
 # By default, PostgreSQL may keep a statement's plan from its sixth execution on.
 CALLS_BEFORE_GROWTH = 8
+MAX_PLAN_AGE_SECONDS = 1.0
 ROW_COUNT = 5_000
 JOB_COUNT = 50_000
 # The kind, the due time and the flag `parked` of jobs that a poll must not read.
@@ -58,8 +66,122 @@ SELECT_SCANNED_TABLES = """
     SELECT relname FROM pg_stat_user_tables AS tables
      WHERE seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = tables.relid) >= $1
 """
+COUNT_CACHED_PLAN_USES = text(
+    "SELECT generic_plans FROM pg_prepared_statements WHERE starts_with(statement, 'SELECT count(*)')"
+)
+INSERT_NEW_EVENT = """
+    INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
+    VALUES ('orders', '', '', '', '', '', now(), '', '')
+"""
+# By table: some of its columns, and their values in the row with a given `number`.
+NUMBERED_ROWS = {
+    "outbox": (
+        "stream, number, event_id, topic, type, source, subject, time, traceparent, data",
+        "'orders', -number, '', '', '', '', '', now(), '', ''",
+    ),
+    "barrier": (
+        "transaction_id, step, operation, fingerprint, inserted_by",
+        "number, 'step', 'do', '', 'do'",
+    ),
+    "holds": (
+        "transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at",
+        "number, 'step', '', '', 'reserve', '', '', now()",
+    ),
+    "deferred_events": (
+        "transaction_id, step, operation, cause, data, traceparent",
+        "number, 'step', 'do', '', '', ''",
+    ),
+}
+ONE_STEP = {"transaction_ids": ["1"], "steps": ["step"], "operations": ["do"], "results": [b""]}
+ONE_EVENT = {"streams": ["orders"], "lasts": [-1], "afters": [-2], "uptos": [-1]}
 
 
+@pytest.fixture
+def short_lived_plans(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dockyard.db.database.MAX_PLAN_AGE_SECONDS", MAX_PLAN_AGE_SECONDS)
+
+
+async def test_handlers_have_the_plan_cache_mode_of_the_server(
+    make_database: DatabaseFactory,
+) -> None:
+    url = await make_database("plans", seed_sql=("SELECT 1",))
+    source = text("SELECT source FROM pg_settings WHERE name = 'plan_cache_mode'")
+
+    service = Service("plans")
+    async with run_service(service, url), service.transaction() as tx:
+        assert await tx.session.scalar(source) == "default"
+
+
+@pytest.mark.parametrize("hide_arrays", [False, True])
+async def test_only_a_statement_with_hidden_arrays_keeps_its_plan(
+    make_database: DatabaseFactory, monkeypatch: pytest.MonkeyPatch, hide_arrays: bool
+) -> None:
+    monkeypatch.setattr("dockyard.db.database.MAX_PLAN_AGE_SECONDS", 3600)
+    url = await make_database("plans", seed_sql=("SELECT 1",))
+    sql = "SELECT count(*) FROM dockyard.barrier WHERE transaction_id = ANY(:ids)"
+    statement = text(sql).bindparams(*text_arrays("ids"))
+    if hide_arrays:
+        statement = text_with_hidden_arrays(sql, *text_arrays("ids"))
+
+    async with connect(url) as direct:
+        await insert_numbered_rows(direct, ROW_COUNT)
+
+    database = Database(url, 1, "test")
+    async with database.read() as connection:
+        for _ in range(CALLS_BEFORE_GROWTH):
+            assert await connection.scalar(statement, {"ids": ["1"]}) == 1
+        uses = await connection.scalar(COUNT_CACHED_PLAN_USES)
+    await database.close()
+
+    assert (uses > 0) == hide_arrays
+
+
+@pytest.mark.parametrize("deleted_row_count", [0, 20])
+async def test_the_functions_of_the_framework_scan_no_table(
+    make_database: DatabaseFactory, deleted_row_count: int
+) -> None:
+    url = await make_database("functions", seed_sql=("SELECT 1",))
+    next_batch = "SELECT FROM dockyard.next_outbox_batch(100, '{orders}', $1, $2)"
+
+    async def call_functions(number: int) -> None:
+        await connection.execute(INSERT_NEW_EVENT)
+        assert len(await connection.fetch(next_batch, [number - 1], [number + 100])) == 1
+        assert await connection.fetch(next_batch, [number], [number + 100]) == []
+        assert not await connection.fetchval("SELECT dockyard.barrier_has_exemption('new')")
+
+    async with connect(url) as connection:
+        await analyse_empty_tables(connection, deleted_row_count)
+        for number in range(1, CALLS_BEFORE_GROWTH):
+            await call_functions(number)
+
+        await insert_numbered_rows(connection, ROW_COUNT)
+        await call_functions(CALLS_BEFORE_GROWTH)
+
+    assert await find_scanned_tables(url) == []
+
+
+async def test_a_new_plan_scans_no_table_whose_statistics_say_that_it_is_empty(
+    make_database: DatabaseFactory,
+) -> None:
+    url = await make_database("plans", seed_sql=("SELECT 1",))
+    async with connect(url) as connection:
+        await analyse_empty_tables(connection, deleted_row_count=20)
+        await insert_numbered_rows(connection, ROW_COUNT)
+
+    database = Database(url, 1, "test")
+    async with database.read() as pooled:
+        for statement in (STORE_RESULTS, SELECT_STEP_RESULTS, LOCK_HOLDS, DELETE_EVENTS):
+            await pooled.execute(statement, ONE_STEP)
+        assert await pooled.count(DELETE_HOLDS, ONE_STEP) == 1
+
+        assert len(await pooled.execute(SELECT_STREAM_STATES, ONE_EVENT)) == 1
+        assert await pooled.count(PURGE, ONE_EVENT) == 1
+    await database.close()
+
+    assert await find_scanned_tables(url) == []
+
+
+@pytest.mark.usefixtures("short_lived_plans")
 async def test_a_charge_scans_no_table(make_database: DatabaseFactory) -> None:
     url = await make_database("payment", migrations_of("payment"))
     async with (
@@ -81,6 +203,7 @@ async def test_a_charge_scans_no_table(make_database: DatabaseFactory) -> None:
     assert await find_scanned_tables(url) == []
 
 
+@pytest.mark.usefixtures("short_lived_plans")
 async def test_a_deduction_scans_no_table(make_database: DatabaseFactory) -> None:
     async with serve_inventory(make_database) as inventory:
         url = inventory.running.url
@@ -99,6 +222,7 @@ async def test_a_deduction_scans_no_table(make_database: DatabaseFactory) -> Non
     assert await find_scanned_tables(url) == []
 
 
+@pytest.mark.usefixtures("short_lived_plans")
 async def test_an_aggregate_scans_no_table(make_database: DatabaseFactory) -> None:
     url = await make_database("order", migrations_of("order"))
     async with open_orders(url) as orders:
@@ -121,7 +245,7 @@ async def test_the_saga_log_scans_no_table(make_database: DatabaseFactory) -> No
         await make_database("saga-log", seed_sql=("SELECT 1",)),
         datetime(2026, 3, 1, tzinfo=UTC),
     )
-    database = Database(url, 1, "test", cache_plans=True)
+    database = Database(url, 1, "test", force_index_plans=True)
     log = PostgresSagaLog(database)
 
     async def start_and_end(saga_id: str) -> None:
@@ -178,7 +302,9 @@ async def test_the_poll_of_an_idle_job_queue_scans_no_backlog(
 async def call_while_tables_grow(
     url: str, call: Callable[[str], Awaitable[None]], keys: Mapping[str, str]
 ) -> None:
-    """Make calls on empty tables, add many rows without updating the statistics, and make more calls.
+    """Make calls on empty tables, add many rows, and make more calls when the first plans have expired.
+
+    Only the application's tables are analysed in between, because the plans of its ORM statements do not expire.
 
     `keys` has the tables to fill, each with the columns that make a row unique.
     """
@@ -191,10 +317,46 @@ async def call_while_tables_grow(
                 await connection.execute(f"ALTER TABLE {table} DROP CONSTRAINT {name}")
         for number in range(CALLS_BEFORE_GROWTH):
             await call(f"before_{number}")
-        for table, key_columns in keys.items():
-            await copy_row(connection, table, key_columns.split())
+
+        # Until the commit, a poll that still has its old plan reads none of the copies.
+        async with connection.transaction():
+            for table, key_columns in keys.items():
+                await copy_row(connection, table, key_columns.split())
+            # The driver expires statements with timers of this event loop, which all fire before this one.
+            await asyncio.sleep(MAX_PLAN_AGE_SECONDS)
+
+        for table in keys:
+            if not table.startswith("dockyard."):
+                await connection.execute(f"ANALYZE {table}")
+
     await call("alone")
     await asyncio.gather(*(call(f"together_{number}") for number in range(4)))
+
+
+async def analyse_empty_tables(
+    connection: "asyncpg.Connection[asyncpg.Record]", deleted_row_count: int
+) -> None:
+    """Analyse the tables of `NUMBERED_ROWS` for the last time.
+
+    If deleted rows have left a page behind, the planner expects no rows however many pages the table later has.
+    """
+    await connection.execute("INSERT INTO dockyard.outbox_streams (stream) VALUES ('orders')")
+    await insert_numbered_rows(connection, deleted_row_count)
+
+    for table in NUMBERED_ROWS:
+        await connection.execute(f"ALTER TABLE dockyard.{table} SET (autovacuum_enabled = false)")
+        await connection.execute(f"DELETE FROM dockyard.{table}")  # noqa: S608
+        await connection.execute(f"ANALYZE dockyard.{table}")
+
+
+async def insert_numbered_rows(
+    connection: "asyncpg.Connection[asyncpg.Record]", count: int
+) -> None:
+    for table, (columns, values) in NUMBERED_ROWS.items():
+        await connection.execute(
+            f"INSERT INTO dockyard.{table} ({columns})"  # noqa: S608
+            f" SELECT {values} FROM generate_series(1, {count}) AS number"
+        )
 
 
 async def copy_row(

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from sqlalchemy import text
 
-from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, text_arrays
+from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, text_arrays, text_with_hidden_arrays
 from dockyard.db.connection import Connection
 from dockyard.idempotency.barrier import BarrierKey, Operation
 
@@ -27,15 +27,17 @@ INSERT_EVENTS = text(
     *bytea_arrays("data"),
     *bigint_arrays("ttls"),
 )
-DELETE_EVENTS = text(
+DELETE_EVENTS = text_with_hidden_arrays(
     """
     DELETE FROM dockyard.deferred_events
      USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
      WHERE (deferred_events.transaction_id, deferred_events.step, deferred_events.operation)
          = (ended.transaction_id, ended.step, ended.operation)
+       AND deferred_events.transaction_id = ANY(:transaction_ids)
     RETURNING ended.transaction_id, ended.step, ended.operation, cause, data, traceparent, ttl_ms
-    """
-).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
+    """,
+    *text_arrays("transaction_ids", "steps", "operations"),
+)
 
 SELECT_EVENT = text(
     "SELECT cause, data, traceparent, ttl_ms FROM dockyard.deferred_events"

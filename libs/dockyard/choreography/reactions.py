@@ -21,7 +21,6 @@ from types import NoneType
 from typing import Any
 
 from google.protobuf.message import Message
-from sqlalchemy import text
 
 from dockyard.choreography.declarations import Choreography, ChoreographyStep
 from dockyard.choreography.deferred_events import (
@@ -33,7 +32,7 @@ from dockyard.choreography.deferred_events import (
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.batch_sql import text_arrays
+from dockyard.db.batch_sql import text_arrays, text_with_hidden_arrays
 from dockyard.errors import (
     DockyardError,
     IdempotencyKeyReusedError,
@@ -73,13 +72,15 @@ from dockyard.transaction import Transaction
 
 # Selects the ids whose step another caller has run (`is_reused`), and those whose record is missing and may have
 # been purged. Only ended flows are purged, so their events are safe to ignore.
-SELECT_UNUSABLE_IDS = text(
+SELECT_UNUSABLE_IDS = text_with_hidden_arrays(
     f"""
     SELECT id, transaction_id IS NOT NULL AS is_reused FROM unnest(:ids) AS id
       LEFT JOIN dockyard.barrier ON (transaction_id, step, operation, inserted_by) = (id, :step, 'do', 'do')
+                                AND transaction_id = ANY(:ids)
      WHERE coalesce(NOT is_choreographed OR coordinator <> :starter, {may_be_purged_sql("id")})
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("ids"))
+    """,  # noqa: S608  # Only constants are interpolated.
+    *text_arrays("ids"),
+)
 
 log = get_logger(__name__)
 

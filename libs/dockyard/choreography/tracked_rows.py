@@ -6,7 +6,7 @@ from sqlalchemy import Double, bindparam, text
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.backlog_monitor import BacklogMonitor
-from dockyard.db.batch_sql import text_arrays, timestamp_arrays
+from dockyard.db.batch_sql import text_arrays, text_with_hidden_arrays, timestamp_arrays
 from dockyard.db.connection import Connection, Row
 from dockyard.db.purge import MAX_BATCH_SIZE, SECONDS_PER_DAY, PurgeTask
 from dockyard.idempotency.key_purge import start_purge
@@ -20,18 +20,21 @@ ENDED = "ended"
 _SECONDS = bindparam("seconds", type_=Double)
 _UNDO_SECONDS = bindparam("undo_seconds", type_=Double)
 
-START = text(
+START = text_with_hidden_arrays(
     """
     INSERT INTO dockyard.tracked_choreographies
            (transaction_id, kind, traceparent, started_at, last_progress_at, deadline_at)
     SELECT id, :kind, traceparent, started_at, statement_timestamp(),
            statement_timestamp() + make_interval(secs => :seconds)
       FROM unnest(:ids, :traceparents, :times) AS new (id, traceparent, started_at)
-     WHERE NOT EXISTS (SELECT FROM dockyard.sagas WHERE saga_id = id)
+     WHERE NOT EXISTS (SELECT FROM dockyard.sagas WHERE saga_id = id AND saga_id = ANY(:ids))
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, traceparent, deadline_at
-    """
-).bindparams(_SECONDS, *text_arrays("ids", "traceparents"), *timestamp_arrays("times"))
+    """,
+    _SECONDS,
+    *text_arrays("ids", "traceparents"),
+    *timestamp_arrays("times"),
+)
 
 LOCK = text(
     """
@@ -42,7 +45,7 @@ LOCK = text(
 
 # Logs one event for each choreography. The event restarts the deadline, unless a wait continues, and resumes a parked
 # choreography. The join drops the events of unknown or purged ones.
-RECORD = text(
+RECORD = text_with_hidden_arrays(
     """
     WITH locked AS (
         SELECT transaction_id, traceparent, event, detail, failure_code, status AS old_status,
@@ -50,7 +53,7 @@ RECORD = text(
                     WHEN failure_code <> '' THEN 'aborted' ELSE 'running' END AS status
           FROM dockyard.tracked_choreographies
           JOIN unnest(:ids, :events, :details) AS new (transaction_id, event, detail) USING (transaction_id)
-         WHERE kind = :kind ORDER BY transaction_id FOR UPDATE OF tracked_choreographies
+         WHERE transaction_id = ANY(:ids) AND kind = :kind ORDER BY transaction_id FOR UPDATE OF tracked_choreographies
     ), logged AS (
         INSERT INTO dockyard.choreography_events (transaction_id, at, event, detail)
         SELECT transaction_id, statement_timestamp(), event, detail FROM locked
@@ -59,13 +62,18 @@ RECORD = text(
            SET status = locked.status, parked_reason = '', last_event = event, last_progress_at = statement_timestamp(),
                deadline_at = statement_timestamp()
                    + make_interval(secs => CASE locked.status WHEN 'running' THEN :seconds ELSE :undo_seconds END)
-          FROM locked WHERE tracked.transaction_id = locked.transaction_id AND locked.status IN ('running', 'aborted')
+          FROM locked
+         WHERE tracked.transaction_id = locked.transaction_id AND tracked.transaction_id = ANY(:ids)
+           AND locked.status IN ('running', 'aborted')
         RETURNING tracked.transaction_id, deadline_at
     )
     SELECT transaction_id, traceparent, status, old_status, failure_code, deadline_at
       FROM locked LEFT JOIN progressed USING (transaction_id)
-    """
-).bindparams(_SECONDS, _UNDO_SECONDS, *text_arrays("ids", "events", "details"))
+    """,
+    _SECONDS,
+    _UNDO_SECONDS,
+    *text_arrays("ids", "events", "details"),
+)
 
 COUNT_EVENTS = text(
     "SELECT count(*) FROM dockyard.choreography_events WHERE transaction_id = :id AND event = ANY(:events)"
@@ -109,7 +117,7 @@ END = text(
        SET status = 'ended', parked_reason = '', last_progress_at = statement_timestamp(), failure_code = code,
            outcome = CASE code WHEN '' THEN 'completed' ELSE 'compensated' END
       FROM unnest(:ids, :codes) AS ended (id, code)
-     WHERE transaction_id = id AND kind = :kind AND status <> 'ended'
+     WHERE transaction_id = id AND transaction_id = ANY(:ids) AND kind = :kind AND status <> 'ended'
     """
 ).bindparams(*text_arrays("ids", "codes"))
 

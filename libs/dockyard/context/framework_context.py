@@ -24,7 +24,7 @@ T = TypeVar("T")
 CLUSTER_POOL_SIZE = 2
 SHORT_LOCK_POOL_SIZE = 4
 RESERVED_POOL_SIZE = 2
-# The job queue's poll takes several times as long to plan as to run, so it has a connection that caches plans.
+# The job queue's poll takes several times as long to plan as to run, so its connection caches every plan.
 JOBS_POOL_SIZE = 1
 # For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
 SHORT_LOCK_TIMEOUT_SECONDS = 0.1
@@ -64,7 +64,7 @@ class FrameworkContext(ServiceContext):
         open_pool = partial(Database, settings.database_url, timeouts=timeouts)
         application = f"dockyard-{name}"
         self.reserved_database = open_pool(
-            RESERVED_POOL_SIZE, application, pool="reserved", cache_plans=True
+            RESERVED_POOL_SIZE, application, pool="reserved", force_index_plans=True
         )
 
         open_handler_pool = partial(open_pool, observer=self.reserved_database)
@@ -77,7 +77,9 @@ class FrameworkContext(ServiceContext):
         self.cluster_database = open_pool(
             CLUSTER_POOL_SIZE, f"{application}-cluster", pool="cluster"
         )
-        self.jobs_database = open_pool(JOBS_POOL_SIZE, application, pool="jobs", cache_plans=True)
+        self.jobs_database = open_pool(
+            JOBS_POOL_SIZE, application, pool="jobs", force_index_plans=True
+        )
 
         small_pools = (
             self.short_lock_database,

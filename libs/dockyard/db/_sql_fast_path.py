@@ -1,6 +1,6 @@
 """Fast execution of fixed SQL statements, directly on the asyncpg connection under SQLAlchemy.
 
-A fixed statement is a module-level `text()` constant. It is compiled once per process and prepared once per connection,
+A fixed statement is a module-level `text()` constant. It is compiled once per process and prepared on each connection,
 which costs about half as much CPU as SQLAlchemy's execution layer (ADR 20). Use this module through
 `dockyard.db.connection`.
 """
@@ -10,8 +10,20 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 import asyncpg
-from sqlalchemy import JSON, TextClause
+from sqlalchemy import (
+    ARRAY,
+    JSON,
+    BindParameter,
+    ColumnElement,
+    TextClause,
+    TypeDecorator,
+    bindparam,
+    cast,
+    select,
+)
 from sqlalchemy.engine import make_url
+
+from dockyard.db.batch_sql import HIDE_ARRAYS
 
 Values = Mapping[str, Any]
 
@@ -46,6 +58,17 @@ class Rows(list[Any]):
         return [row[0] for row in self]
 
 
+class _HiddenArray(TypeDecorator[Any]):
+    """The type of an array parameter whose value the planner cannot see."""
+
+    impl = ARRAY
+    cache_ok = True
+
+    def bind_expression(self, parameter: BindParameter[Any]) -> ColumnElement[Any]:
+        # Without the cast, `ANY` would compare with the subquery's rows instead of the array's elements.
+        return cast(select(parameter).scalar_subquery(), self.impl_instance)
+
+
 class _CompiledStatement(NamedTuple):
     sql: str
     parameter_names: tuple[str, ...]
@@ -54,12 +77,12 @@ class _CompiledStatement(NamedTuple):
 
 async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> Rows:
     """Run a SQL statement on an asyncpg connection and return its rows."""
-    return Rows(await driver.fetch(*bind(statement, values), record_class=Row))
+    return Rows(await driver.fetch(*bind(_hide_arrays(statement), values), record_class=Row))
 
 
 async def count(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> int:
     """Run an INSERT, UPDATE or DELETE and return how many rows it changed."""
-    status = await driver.execute(*bind(statement, values))
+    status = await driver.execute(*bind(_hide_arrays(statement), values))
     return int(status.split()[-1])
 
 
@@ -67,6 +90,23 @@ def bind(statement: TextClause, values: Values) -> list[Any]:
     """Return the SQL of a fixed statement, followed by the values of its parameters."""
     sql, names, defaults = _compile(statement)
     return [sql, *(values[name] if name in values else defaults[name] for name in names)]
+
+
+@lru_cache(maxsize=MAX_COMPILED_STATEMENTS)
+def _hide_arrays(statement: TextClause) -> TextClause:
+    """Return the statement with its arrays in subqueries, if it is from `text_with_hidden_arrays`.
+
+    `bind` does not do this, because it also serves an application's own connections, whose plans never expire.
+    """
+    if not statement.get_execution_options().get(HIDE_ARRAYS):
+        return statement
+
+    hidden = [
+        bindparam(name, type_=_HiddenArray(parameter.type.item_type))
+        for name, parameter in statement.compile(dialect=DIALECT).binds.items()
+        if isinstance(parameter.type, ARRAY)
+    ]
+    return statement.bindparams(*hidden)
 
 
 @lru_cache(maxsize=MAX_COMPILED_STATEMENTS)

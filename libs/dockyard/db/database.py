@@ -44,6 +44,9 @@ BLOCKED_CHECK_TIMEOUT_SECONDS = 1.0
 BACKGROUND_SHARE = 0.75
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
 MAX_IDLE_SECONDS = 30.0
+# A fixed statement is prepared again after this time, however often it is used. A plan that was cached while a table
+# was small would otherwise scan that table until it is next analysed (ADR 20).
+MAX_PLAN_AGE_SECONDS = 5.0
 
 # What the libraries depend on, whatever the server's defaults are. They are sent with SET because PgBouncer rejects or
 # drops start-up parameters.
@@ -52,10 +55,8 @@ SESSION_SETTINGS = {
     "standard_conforming_strings": "on",
     "idle_session_timeout": "0",
     "client_min_messages": "warning",
-    # A plan that was cached while a table was small would still scan the whole table when it has grown (ADR 20).
-    "plan_cache_mode": "force_custom_plan",
 }
-# For a pool that runs only the framework's lookups by key. It plans each once, and with an index however small the
+# For a pool that runs only the framework's lookups by key. It caches every plan, and uses an index however small the
 # table is. The penalty for a sequential scan would otherwise trigger the compiler.
 INDEX_PLAN_SETTINGS = {
     "plan_cache_mode": "force_generic_plan",
@@ -125,7 +126,7 @@ class Database:
         timeouts: The timeouts of the connections.
         pool: The pool's label in metrics.
         rebuild_schema: The schema with the tables of a projection's rebuild. It comes first in the search path.
-        cache_plans: Apply `INDEX_PLAN_SETTINGS`. Only for a pool that runs no application code.
+        force_index_plans: Apply `INDEX_PLAN_SETTINGS`. Only for a pool that runs no application code.
         observer: The pool that asks whether a connection of this one waits for a lock. The waiters may fill this pool.
 
     Attributes:
@@ -143,7 +144,7 @@ class Database:
         timeouts: DatabaseTimeouts = DEFAULT_TIMEOUTS,
         pool: str = "ordinary",
         rebuild_schema: str = "",
-        cache_plans: bool = False,
+        force_index_plans: bool = False,
         observer: "Database | None" = None,
     ) -> None:
         self.name = postgres.database_name(url)
@@ -152,8 +153,11 @@ class Database:
         self._application_name = application_name
 
         settings = SESSION_SETTINGS | timeouts.to_settings()
-        if cache_plans:
+        self._max_plan_age_seconds = MAX_PLAN_AGE_SECONDS
+        if force_index_plans:
             settings |= INDEX_PLAN_SETTINGS
+            self._max_plan_age_seconds = 0.0  # No limit: these plans suit a table of any size.
+
         assignments = (
             f"set_config('{name}', {quote_literal(value)}, false)"
             for name, value in settings.items()
@@ -353,7 +357,7 @@ class Database:
             self._url,
             target_session_attrs="read-write",
             command_timeout=self._timeouts.response_seconds,
-            max_cached_statement_lifetime=0,
+            max_cached_statement_lifetime=self._max_plan_age_seconds,
             server_settings={"application_name": self._application_name},
         )
 

@@ -13,7 +13,12 @@ from datetime import datetime
 import msgspec
 from sqlalchemy import TextClause, text
 
-from dockyard.db.batch_sql import integer_arrays, text_arrays, timestamp_arrays
+from dockyard.db.batch_sql import (
+    integer_arrays,
+    text_arrays,
+    text_with_hidden_arrays,
+    timestamp_arrays,
+)
 from dockyard.db.connection import Connection, Values
 from dockyard.eventsourcing.position import SELECT_LAST_POSITION, SELECT_WATERMARK
 from dockyard.personal_data import PersonalValue
@@ -240,8 +245,10 @@ _APPEND_PARAMS = (
     *integer_arrays("expected", "counts", "versions", "schema_versions"),
     *timestamp_arrays("recorded_at"),
 )
-APPEND = text(_APPEND.format("")).bindparams(*_APPEND_PARAMS)
-APPEND_WITH_PERSONAL_DATA = text(_APPEND.format(_INSERT_PERSONAL_DATA)).bindparams(*_APPEND_PARAMS)
+APPEND = text_with_hidden_arrays(_APPEND.format(""), *_APPEND_PARAMS)
+APPEND_WITH_PERSONAL_DATA = text_with_hidden_arrays(
+    _APPEND.format(_INSERT_PERSONAL_DATA), *_APPEND_PARAMS
+)
 
 # The fields of `StoredEvent`.
 _COLUMNS = """

@@ -8,7 +8,7 @@ from typing import Any
 
 from sqlalchemy import text
 
-from dockyard.db.batch_sql import bytea_arrays, text_arrays
+from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, text_arrays, text_with_hidden_arrays
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
 from dockyard.execution_mode import ExecutionMode
@@ -42,7 +42,7 @@ def may_be_purged_sql(transaction_id: str) -> str:
 
 # Inserts the rows that do not exist yet, in key order, so that two batches cannot deadlock. An action below the purge
 # watermark is marked as blocked, as if its compensation had arrived first.
-INSERT_CLAIMS = text(
+INSERT_CLAIMS = text_with_hidden_arrays(
     f"""
     INSERT INTO dockyard.barrier
            (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator,
@@ -51,18 +51,18 @@ INSERT_CLAIMS = text(
            CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END,
            mode, action, coordinator, is_choreographed
       FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :results, :inserted_by, :modes, :actions,
-                  :coordinators, CAST(:are_choreographed AS boolean[]))
+                  :coordinators, :are_choreographed)
            AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode, action, coordinator,
                    is_choreographed)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, step, operation, {may_be_purged_sql("barrier.transaction_id")}
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(
+    """,  # noqa: S608  # Only constants are interpolated.
     *text_arrays(
         "transaction_ids", "steps", "operations", "inserted_by", "modes", "actions", "coordinators"
     ),
     *bytea_arrays("fingerprints", "results"),
+    *boolean_arrays("are_choreographed"),
 )
 
 # Loads the rows that the insert skipped because they already existed.
@@ -76,15 +76,18 @@ SELECT_EXISTING = text(
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
-STORE_RESULTS = text(
+STORE_RESULTS = text_with_hidden_arrays(
     """
     UPDATE dockyard.barrier SET result = given.result
       FROM unnest(:transaction_ids, :steps, :operations, :results)
            AS given (transaction_id, step, operation, result)
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
          = (given.transaction_id, given.step, given.operation)
-    """
-).bindparams(*text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results"))
+       AND barrier.transaction_id = ANY(:transaction_ids)
+    """,
+    *text_arrays("transaction_ids", "steps", "operations"),
+    *bytea_arrays("results"),
+)
 
 DELETE_CLAIMS = text(
     """

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import Text, bindparam, text
 
-from dockyard.db.batch_sql import bigint_arrays, text_arrays
+from dockyard.db.batch_sql import bigint_arrays, text_arrays, text_with_hidden_arrays
 from dockyard.db.connection import Connection
 
 # How long a handler waits for a row lock while it holds the offsets. The whole group is blocked during this wait.
@@ -36,7 +36,7 @@ SELECT_OFFSETS = text(
 # the offsets changed. Rows are locked in sorted order to prevent deadlocks.
 #
 # Also sets the lock timeout for the rest of the transaction, unless that parameter is null.
-CLAIM = text(
+CLAIM = text_with_hidden_arrays(
     """
     WITH locked AS (
         SELECT stream FROM dockyard.inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)
@@ -46,8 +46,7 @@ CLAIM = text(
      WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number = read.expected
     RETURNING inbox.stream,
               set_config('lock_timeout', coalesce(:lock_timeout_ms, current_setting('lock_timeout')), true)
-    """
-).bindparams(
+    """,
     _GROUP,
     bindparam("lock_timeout_ms", type_=Text),
     *text_arrays("streams"),

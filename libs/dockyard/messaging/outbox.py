@@ -6,11 +6,15 @@ change was committed. See docs/patterns/outbox.md.
 
 from collections.abc import Collection, Mapping, Sequence
 
-from sqlalchemy import text
-
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.batch_sql import bigint_arrays, bytea_arrays, text_arrays, timestamp_arrays
+from dockyard.db.batch_sql import (
+    bigint_arrays,
+    bytea_arrays,
+    text_arrays,
+    text_with_hidden_arrays,
+    timestamp_arrays,
+)
 from dockyard.messaging.event_envelopes import OutgoingEvent, check_key
 from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
@@ -97,7 +101,7 @@ class Publisher:
 
 
 # Inserts the events in the given order, which is the order in which they are published.
-INSERT_EVENTS = text(
+INSERT_EVENTS = text_with_hidden_arrays(
     """
     INSERT INTO dockyard.outbox (stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms)
     SELECT stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms
@@ -105,8 +109,7 @@ INSERT_EVENTS = text(
            WITH ORDINALITY
            AS new (stream, event_id, topic, type, source, subject, time, traceparent, data, ttl_ms, place)
      ORDER BY place
-    """
-).bindparams(
+    """,
     *text_arrays("streams", "event_ids", "topics", "types", "sources", "subjects", "traceparents"),
     *timestamp_arrays("times"),
     *bytea_arrays("data"),

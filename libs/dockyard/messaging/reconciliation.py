@@ -43,11 +43,11 @@ INSERT_MISSING_STREAMS = text(
 # whether any event has no number yet.
 SELECT_STREAM_STATES = text(
     """
-    SELECT at.stream, writer, last_number, consumed_up_to, shift_upto, shift_by, coalesce(event_id, ''),
+    SELECT at.stream, writer, last_number, consumed_up_to, shift_upto, shift_by,
+           coalesce((SELECT event_id FROM dockyard.outbox WHERE stream = at.stream AND number = retained.last), ''),
            EXISTS (SELECT FROM dockyard.outbox WHERE number IS NULL)
       FROM unnest(:streams, :lasts) AS retained (stream, last)
       JOIN dockyard.outbox_streams AS at USING (stream)
-      LEFT JOIN dockyard.outbox ON outbox.stream = at.stream AND outbox.number = retained.last
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("lasts"))
 ASSIGN_NUMBERS = text("SELECT dockyard.assign_outbox_numbers(:limit)")
@@ -104,10 +104,14 @@ SHIFT_NUMBERS = text(
 )
 
 # Deletes events that every group has consumed. The lower bound avoids scanning rows deleted by an earlier purge.
+# OFFSET keeps one lookup for each stream. A join may read the whole table if its statistics say that it is empty.
 PURGE = text(
     """
-    DELETE FROM dockyard.outbox USING unnest(:streams, :afters, :uptos) AS old (stream, after, upto)
-     WHERE outbox.stream = old.stream AND outbox.number > old.after AND outbox.number <= old.upto
+    DELETE FROM dockyard.outbox WHERE sequence = ANY(ARRAY(
+        SELECT sequence FROM unnest(:streams, :afters, :uptos) AS old (stream, after, upto), LATERAL (
+            SELECT sequence FROM dockyard.outbox
+             WHERE outbox.stream = old.stream AND outbox.number > old.after AND outbox.number <= old.upto
+            OFFSET 0) AS consumed))
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))
 

@@ -6,13 +6,11 @@ from enum import StrEnum
 from functools import partial
 from typing import Any, TypeGuard, TypeVar
 
-from sqlalchemy import text
-
 from dockyard.commands.command_handler import PrefetchFunction
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.inputs import copy_input
 from dockyard.context.unit_of_work import UnitOfWork
-from dockyard.db.batch_sql import text_arrays
+from dockyard.db.batch_sql import text_arrays, text_with_hidden_arrays
 from dockyard.errors import InDoubtError, RejectedError, UnknownContractError
 from dockyard.execution_mode import ExecutionMode
 from dockyard.handlers.executor import Executor, HandlerOptions
@@ -56,14 +54,15 @@ ResultT = TypeVar("ResultT")
 RequestHandler = Callable[[Transaction, RequestT], Awaitable[ResultT]]
 ResultHandler = Callable[[Transaction, ResultT], Awaitable[None]]
 
-SELECT_STEP_RESULTS = text(
+SELECT_STEP_RESULTS = text_with_hidden_arrays(
     """
     SELECT transaction_id, step, operation, result
       FROM dockyard.barrier
       JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
-     WHERE result IS NOT NULL
-    """
-).bindparams(*text_arrays("transaction_ids", "steps"))
+     WHERE transaction_id = ANY(:transaction_ids) AND result IS NOT NULL
+    """,
+    *text_arrays("transaction_ids", "steps"),
+)
 
 
 class Phase(StrEnum):

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from sqlalchemy import text
 
 from dockyard.context.framework_context import FrameworkContext
-from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays
+from dockyard.db.batch_sql import bytea_arrays, integer_arrays, text_arrays, text_with_hidden_arrays
 from dockyard.db.connection import Connection
 from dockyard.execution_mode import ExecutionMode
 from dockyard.idempotency.results import StoredResult
@@ -21,7 +21,7 @@ HOLD_NOT_FOUND = StoredResult(
 )
 
 # Only a prepare can find a row: that of an earlier attempt whose transaction was then not prepared.
-UPSERT_HOLDS = text(
+UPSERT_HOLDS = text_with_hidden_arrays(
     """
     INSERT INTO dockyard.holds (transaction_id, step, action, coordinator, mode, fingerprint, result, expires_at)
     SELECT transaction_id, step, action, coordinator, mode, fingerprint, result,
@@ -32,30 +32,33 @@ UPSERT_HOLDS = text(
        SET (action, coordinator, mode, fingerprint, result, expires_at)
          = (excluded.action, excluded.coordinator, excluded.mode, excluded.fingerprint, excluded.result,
             excluded.expires_at)
-    """
-).bindparams(
+    """,
     *text_arrays("transaction_ids", "steps", "actions", "coordinators", "modes"),
     *bytea_arrays("fingerprints", "results"),
     *integer_arrays("timeouts_ms"),
 )
-LOCK_HOLDS = text(
+LOCK_HOLDS = text_with_hidden_arrays(
     """
     SELECT transaction_id, step, result
       FROM dockyard.holds
       JOIN unnest(:transaction_ids, :steps) AS wanted (transaction_id, step) USING (transaction_id, step)
-     WHERE mode = 'reserve' ORDER BY holds.transaction_id, holds.step FOR UPDATE OF holds
-    """
-).bindparams(*text_arrays("transaction_ids", "steps"))
+     WHERE transaction_id = ANY(:transaction_ids) AND mode = 'reserve'
+     ORDER BY holds.transaction_id, holds.step FOR UPDATE OF holds
+    """,
+    *text_arrays("transaction_ids", "steps"),
+)
 # The action's idempotency record is invisible while its transaction is prepared, so that hold is never deleted.
-DELETE_HOLDS = text(
+DELETE_HOLDS = text_with_hidden_arrays(
     """
     DELETE FROM dockyard.holds USING unnest(:transaction_ids, :steps) AS ended (transaction_id, step)
      WHERE (holds.transaction_id, holds.step) = (ended.transaction_id, ended.step)
+       AND holds.transaction_id = ANY(:transaction_ids)
        AND (mode = 'reserve' OR EXISTS (
             SELECT FROM dockyard.barrier
              WHERE (transaction_id, step, operation) = (holds.transaction_id, holds.step, 'do')))
-    """
-).bindparams(*text_arrays("transaction_ids", "steps"))
+    """,
+    *text_arrays("transaction_ids", "steps"),
+)
 # For the backlog monitor: the seconds since the earliest reservation expired, and the number of reservations.
 HOLDS_BACKLOG = text(
     """

@@ -40,12 +40,12 @@ UNCOUNTED_REASONS = frozenset(
 
 # Creates or locks rows, in id order to prevent deadlocks, and returns the latest event of each listed order. After a
 # wait for a lock, the row is newer than the snapshot of the events. An order then has no event from its listed version
-# on, and counts as unfinished.
+# on, and counts as unfinished. The subquery hides the number of ids from the planner, so that it keeps its plan.
 LOCK_CUSTOMERS = text(
     """
     WITH locked AS (
         INSERT INTO customers (customer_id)
-        SELECT id FROM unnest(CAST(:customer_ids AS text[])) AS id ORDER BY id COLLATE "C"
+        SELECT id FROM unnest((SELECT CAST(:customer_ids AS text[]))) AS id ORDER BY id COLLATE "C"
         ON CONFLICT (customer_id) DO UPDATE SET open_orders = customers.open_orders
         RETURNING *
     )

@@ -187,8 +187,8 @@ MUTANTS = (
     Mutant(
         "a handler's connection keeps the plans of empty tables",
         "libs/dockyard/db/database.py",
-        '"plan_cache_mode": "force_custom_plan"',
-        '"plan_cache_mode": "auto"',
+        "max_cached_statement_lifetime=self._max_plan_age_seconds",
+        "max_cached_statement_lifetime=0",
         ("tests/integration/test_query_plans.py::test_a_deduction_scans_no_table",),
     ),
 )

@@ -93,23 +93,30 @@ MESSAGING = (
     #
     # VOLATILE is required: it gives each statement a new snapshot. The events are thus read after the streams are
     # locked, so concurrent relays never assign the same number twice.
+    #
+    # A function's plans last as long as the connection, so each one that reads a growing table sets `plan_cache_mode`
+    # (ADR 20). The plan of a query without parameters is cached even so, and must therefore use an index.
     """
-    CREATE FUNCTION dockyard.assign_outbox_numbers(max_rows int) RETURNS bigint LANGUAGE plpgsql VOLATILE AS $$
+    CREATE FUNCTION dockyard.assign_outbox_numbers(max_rows int) RETURNS bigint LANGUAGE plpgsql VOLATILE
+    SET plan_cache_mode = force_custom_plan SET enable_seqscan = off AS $$
     DECLARE
         given bigint;
+        sequences bigint[];
+        numbers bigint[];
     BEGIN
         IF NOT EXISTS (SELECT FROM dockyard.outbox WHERE number IS NULL) THEN
             RETURN 0;
         END IF;
         PERFORM FROM dockyard.outbox_streams ORDER BY stream FOR UPDATE;
-        WITH fresh AS (
-            SELECT sequence, stream, row_number() OVER (PARTITION BY stream ORDER BY sequence) AS place
-              FROM (SELECT sequence, stream FROM dockyard.outbox
-                     WHERE number IS NULL ORDER BY sequence LIMIT max_rows) AS oldest
-        ), numbered AS (
-            UPDATE dockyard.outbox SET number = at.last_number + fresh.place
-              FROM fresh JOIN dockyard.outbox_streams AS at USING (stream)
-             WHERE outbox.sequence = fresh.sequence
+        SELECT array_agg(sequence), array_agg(last_number + place) INTO sequences, numbers
+          FROM (SELECT sequence, stream, row_number() OVER (PARTITION BY stream ORDER BY sequence) AS place
+                  FROM (SELECT sequence, stream FROM dockyard.outbox
+                         WHERE number IS NULL ORDER BY sequence LIMIT max_rows) AS oldest) AS fresh
+          JOIN dockyard.outbox_streams USING (stream);
+        -- Not a join, which may read the whole outbox if its statistics say that it is empty.
+        WITH numbered AS (
+            UPDATE dockyard.outbox SET number = numbers[array_position(sequences, sequence)]
+             WHERE sequence = ANY(sequences)
             RETURNING outbox.stream, outbox.number
         ), moved AS (
             UPDATE dockyard.outbox_streams AS at SET last_number = newest.number
@@ -122,16 +129,18 @@ MESSAGING = (
     $$
     """,
     # Numbers new events, then returns each stream's events in the range (after, upto], in a single round trip.
+    # OFFSET keeps one lookup for each stream. A join may read the whole table if its statistics say that it is empty.
     """
     CREATE FUNCTION dockyard.next_outbox_batch(max_rows int, streams text[], afters bigint[], uptos bigint[])
-    RETURNS SETOF dockyard.outbox LANGUAGE plpgsql VOLATILE AS $$
+    RETURNS SETOF dockyard.outbox LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$
     BEGIN
         PERFORM dockyard.assign_outbox_numbers(max_rows);
         RETURN QUERY
-            SELECT outbox.* FROM unnest(streams, afters, uptos) AS next (stream, after, upto)
-              JOIN dockyard.outbox
-                ON outbox.stream = next.stream AND outbox.number > next.after AND outbox.number <= next.upto
-             ORDER BY outbox.stream COLLATE "C", outbox.number;
+            SELECT event.* FROM unnest(streams, afters, uptos) AS next (stream, after, upto), LATERAL (
+                SELECT * FROM dockyard.outbox
+                 WHERE outbox.stream = next.stream AND outbox.number > next.after AND outbox.number <= next.upto
+                OFFSET 0) AS event
+             ORDER BY event.stream COLLATE "C", event.number;
     END
     $$
     """,
@@ -476,7 +485,8 @@ PARTICIPANTS = (
     """,
     # See `dockyard.participant.retention`. As a function, it adds no planning to the statement that claims a command.
     """
-    CREATE FUNCTION dockyard.barrier_has_exemption(id text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+    CREATE FUNCTION dockyard.barrier_has_exemption(id text) RETURNS boolean LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_custom_plan AS $$
     BEGIN
         RETURN EXISTS (SELECT FROM dockyard.barrier WHERE transaction_id = id COLLATE "C" AND step = '');
     END $$

@@ -13,7 +13,14 @@ from msgspec.structs import replace
 from opentelemetry.trace import get_current_span
 from sqlalchemy import text
 
-from dockyard.db.batch_sql import boolean_arrays, bytea_arrays, integer_arrays, text_arrays
+from dockyard.db.batch_sql import (
+    boolean_arrays,
+    bytea_arrays,
+    double_arrays,
+    integer_arrays,
+    text_arrays,
+    text_with_hidden_arrays,
+)
 from dockyard.db.connection import Connection, Rows
 from dockyard.errors import NotRepeatableError
 from dockyard.execution_mode import ExecutionMode
@@ -79,11 +86,12 @@ _IN_STEPS = """
     AND (transaction_id, step) IN (SELECT * FROM unnest(:transaction_ids, :steps))
 """
 
-LOCK_STEPS = text(
+LOCK_STEPS = text_with_hidden_arrays(
     f"""
     SELECT FROM dockyard.barrier WHERE {_IN_STEPS} AND operation = 'do' ORDER BY transaction_id, step FOR UPDATE
-    """  # Only constants are interpolated.
-).bindparams(*text_arrays("transaction_ids", "steps"))
+    """,  # Only constants are interpolated.
+    *text_arrays("transaction_ids", "steps"),
+)
 # Locks the steps that have unfinished calls. Locking the calls too omits those that the step's last owner has deleted.
 LOCK_UNFINISHED = text(
     f"""
@@ -93,21 +101,23 @@ LOCK_UNFINISHED = text(
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps"))
 # Omits the row with which a compensation blocks an action that never ran.
-SELECT_RECORDS = text(
+SELECT_RECORDS = text_with_hidden_arrays(
     f"""
     SELECT transaction_id, step, operation, result,
            EXISTS (SELECT FROM dockyard.holds WHERE (transaction_id, step) = (barrier.transaction_id, barrier.step))
       FROM dockyard.barrier WHERE {_IN_STEPS} AND inserted_by = operation
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("transaction_ids", "steps"))
-SELECT_CALLS = text(f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_STEPS}").bindparams(  # noqa: S608
-    *text_arrays("transaction_ids", "steps")
+    """,  # noqa: S608  # Only constants are interpolated.
+    *text_arrays("transaction_ids", "steps"),
+)
+SELECT_CALLS = text_with_hidden_arrays(
+    f"SELECT {COLUMNS} FROM dockyard.external_calls WHERE {_IN_STEPS}",  # noqa: S608
+    *text_arrays("transaction_ids", "steps"),
 )
 # Open attempts that are older than `:attempt_seconds` have crashed, and are no longer counted.
-UPSERT_CALLS = text(
+UPSERT_CALLS = text_with_hidden_arrays(
     f"""
     WITH new AS (
-        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions, :traceparents, :new_attempts, CAST(:key_ages AS float8[]))
+        SELECT * FROM unnest({_WRITTEN_ARRAYS}, :actions, :traceparents, :new_attempts, :key_ages)
                    AS new ({_WRITTEN}, action, traceparent, new_attempts, key_age)
     ), written AS (
         INSERT INTO dockyard.external_calls ({_WRITTEN}, action, open_attempts, attempts_in_doubt, first_attempted_at)
@@ -129,14 +139,17 @@ UPSERT_CALLS = text(
            now() + make_interval(secs => :delay_seconds)
       FROM written JOIN new USING (transaction_id, step, operation)
     ON CONFLICT DO NOTHING
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*_WRITTEN_PARAMETERS, *integer_arrays("new_attempts"))
+    """,  # noqa: S608  # Only constants are interpolated.
+    *_WRITTEN_PARAMETERS,
+    *integer_arrays("new_attempts"),
+    *double_arrays("key_ages"),
+)
 # Replaces unfinished calls with their results, and makes the commands due that have waited for them.
 # It locks each step and then its call, as `LOCK_UNFINISHED` does.
 # The coordinator of a call that was pending or has failed must be told, because its saga may be waiting or parked. A
 # call that an event has started publishes its result instead. The retention period of such a call's idempotency record
 # starts again, because the call may have been unfinished for longer.
-END_CALLS = text(
+END_CALLS = text_with_hidden_arrays(
     f"""
     WITH ended AS MATERIALIZED (
         SELECT given.*, calls.coordinator, pending_since, pending_message, job_id,
@@ -177,8 +190,10 @@ END_CALLS = text(
         ON CONFLICT DO NOTHING
     )
     SELECT transaction_id, step, operation, pending_since, pending_message FROM ended
-    """  # noqa: S608  # Only constants are interpolated.
-).bindparams(*text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results"))
+    """,  # noqa: S608  # Only constants are interpolated.
+    *text_arrays("transaction_ids", "steps", "operations"),
+    *bytea_arrays("results"),
+)
 RELEASE_WAITING = text(
     _RELEASE.format(steps="unnest(:transaction_ids, :steps) AS ended (transaction_id, step)")
 ).bindparams(*text_arrays("transaction_ids", "steps"))

@@ -18,6 +18,7 @@ from dockyard.db.batch_sql import (
     double_arrays,
     integer_arrays,
     text_arrays,
+    text_with_hidden_arrays,
     timestamp_arrays,
 )
 from dockyard.db.connection import Connection
@@ -68,9 +69,10 @@ INSERT_NEW_SAGAS = """
                   :business_keys, :turns)
            AS new (saga_id, saga, version, input, traceparent, started_at, sensitive, steps_hash, business_key, turn)
 """
-INSERT_SAGAS = text(
-    f"{INSERT_NEW_SAGAS} ON CONFLICT (saga_id) DO NOTHING RETURNING saga_id"
-).bindparams(*NEW_SAGA_PARAMETERS)
+INSERT_SAGAS = text_with_hidden_arrays(
+    f"{INSERT_NEW_SAGAS} ON CONFLICT (saga_id) DO NOTHING RETURNING saga_id",
+    *NEW_SAGA_PARAMETERS,
+)
 
 SELECT_REUSED_ID = text(
     f"""
@@ -162,12 +164,13 @@ APPEND_RECORDS = text(
 )
 
 # This is the weakest row lock. It delays a takeover and the saga's end, but no abort, signal or parallel step.
-HOLD_OWNERSHIP = text(
+HOLD_OWNERSHIP = text_with_hidden_arrays(
     """
     SELECT saga_id, owner_token FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids) AND status <> 'ended'
      ORDER BY saga_id FOR KEY SHARE
-    """
-).bindparams(*text_arrays("saga_ids"))
+    """,
+    *text_arrays("saga_ids"),
+)
 
 # One statement, so that the row and the log are from one snapshot. With an older row, a replica could run a saga that
 # has been suspended since, and miss its abort or its next wake-up.
