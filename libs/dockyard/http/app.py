@@ -5,11 +5,15 @@ import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
-from functools import lru_cache
+from dataclasses import dataclass
+from functools import lru_cache, partial
 from typing import Any, cast
 
 from anyio import BrokenResourceError
-from fastapi import APIRouter, FastAPI, Request, Response, Security
+from fastapi import APIRouter, Request, Response, Security
+
+# OpenTelemetry's instrumentation replaces `fastapi.FastAPI` with a subclass. See `dockyard.telemetry.instrumentations`.
+from fastapi.applications import FastAPI
 from fastapi.concurrency import run_in_threadpool
 from fastapi.exceptions import RequestValidationError
 from fastapi.middleware import Middleware
@@ -42,11 +46,10 @@ from dockyard.http.early_responses import forbid_early_responses
 from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import JsonLimitsMiddleware
 from dockyard.http.limits import MAX_BODY_BYTES, SMALL_BODY_BYTES
-from dockyard.http.matched_route import PROBE_PATHS, get_matched_route, is_probe
+from dockyard.http.matched_route import PROBE_PATHS, find_template, get_matched_route, is_probe
 from dockyard.http.normalisation import (
     DetachFromClientMiddleware,
     RequestNormalisationMiddleware,
-    starts_event_stream,
 )
 from dockyard.http.openapi import complete_openapi, sort_paths
 from dockyard.http.problem_details import (
@@ -56,6 +59,7 @@ from dockyard.http.problem_details import (
     on_validation_error,
     problem_response,
 )
+from dockyard.http.request_failures import ResponseProgress, log_instead_of_server
 from dockyard.process import lag_registry, progress
 from dockyard.request.metadata import (
     BACKGROUND_METADATA,
@@ -85,6 +89,7 @@ _PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.
 _monotonic = SystemClock().monotonic
 
 ReadinessCheck = Callable[[], Awaitable[None]]
+_LogFields = Mapping[str, object]
 
 
 def create_app(
@@ -185,7 +190,7 @@ def _create_operation_namer() -> Callable[[APIRoute], str]:
 
 
 def prepare_apps(*apps: FastAPI) -> None:
-    """Give the FastAPI applications that are mounted in `apps` the JSON limits and the handler for `DockyardError`.
+    """Give the FastAPI applications that are mounted in `apps` the JSON limits and the handlers for errors.
 
     Raises:
         StartupError: If one of the applications lets every site use its visitors' cookies, or shares idempotency keys.
@@ -193,6 +198,10 @@ def prepare_apps(*apps: FastAPI) -> None:
     require_owned_keys(*apps)
 
     mounted_apps = [mounted for parent in apps for mounted in find_mounted_apps(parent)]
+    for mounted in mounted_apps:
+        if 500 not in mounted.exception_handlers:  # Starlette's own response has no trace id.
+            mounted.exception_handlers.setdefault(Exception, _on_internal_error)
+
     for app in [*apps, *mounted_apps]:
         app.exception_handlers.setdefault(DockyardError, on_dockyard_error)
         if JsonLimitsMiddleware not in [cls for cls, _, _ in app.user_middleware]:
@@ -237,6 +246,11 @@ class _ServiceApp(FastAPI):
         if not self._has_started:
             self._has_started = True
             forbid_early_responses(self)
+
+            # Starlette calls these too, for an error that comes after the start of a response.
+            for key in self.exception_handlers.keys() & {Exception, 500}:
+                handler = self.exception_handlers[key]
+                self.exception_handlers[key] = partial(_call_error_handler, handler)
 
             # Added last, so that it is outside the application's own middleware, which then sees the errors of routes.
             apps = [self, *find_mounted_apps(self)]
@@ -334,65 +348,99 @@ class _MetadataAndMetricsMiddleware:
         hidden = ("url.path", "url.query") if scope.get("query_string") else ("url.path",)
         trace.get_current_span().set_attributes(dict.fromkeys(hidden, "REDACTED"))
 
+        # The router changes the scope, and a mount takes its prefix off the path.
+        route = _RouteLabel(scope["app"], scope.get("root_path", ""))
+        response = ResponseProgress(send)
+
         if scope["type"] == "websocket":
-            with use_request_metadata(BACKGROUND_METADATA):
-                await self._app(scope, receive, send)
-            return
+            request = BACKGROUND_METADATA
+        else:
+            request = _build_request_metadata(scope, self._priority, started_at)
 
-        request = _build_request_metadata(scope, self._priority, started_at)
         trace_scope = unsampled_trace() if is_probe(scope) else nullcontext()
-        with trace_scope, use_request_metadata(request):
-            status, responded_at = await self._serve(scope, receive, send)
+        try:
+            with trace_scope, use_request_metadata(request):
+                await self._serve(scope, receive, response, route)
+        finally:
+            status = response.status
+            # A request that fails because its client disconnected is not a server error.
+            if request.client.is_disconnected and status >= 500:
+                status = CLIENT_CLOSED_REQUEST
 
-        # A request that fails because its client disconnected is not a server error.
-        if request.client.is_disconnected and status >= 500:
-            status = CLIENT_CLOSED_REQUEST
-        _record_metrics(scope, status, responded_at - started_at)
+            # The lifetime of a stream of events or of a WebSocket is not latency.
+            seconds = (response.stream_started_at or _monotonic()) - started_at
+            _record_metrics(scope, route.find(scope), status or CLIENT_CLOSED_REQUEST, seconds)
 
-    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> tuple[int, float]:
-        """Run the ASGI application for one request. An unhandled error becomes 500.
-
-        Returns:
-            The response's status, and the time at which it ended. For server-sent events it is the time at which they
-            started, because the lifetime of a stream is not latency.
-        """
-        status = 0
-        stream_started_at = 0.0
+    async def _serve(
+        self, scope: Scope, receive: Receive, response: ResponseProgress, route: "_RouteLabel"
+    ) -> None:
+        """Run the ASGI application for one request, log its unhandled error, and leave its status in `response`."""
         span = trace.get_current_span()
 
-        async def send_and_record_status(message: Message) -> None:
-            nonlocal status, stream_started_at
+        async def send(message: Message) -> None:
             if message["type"] == "http.response.start":
-                status = message["status"]
-                span.set_attribute("url.path", _loggable_path(scope))
-                stream_started_at = _monotonic() if starts_event_stream(message) else 0.0
-            await send(message)
+                span.set_attribute("url.path", route.find_loggable_path(scope))
+            await response.send(message)
 
         try:
             try:
-                await self._app(scope, receive, send_and_record_status)
+                await self._app(scope, receive, send)
             except* BrokenResourceError:
                 # FastAPI raises this if a client disconnects while a server-sent event waits to be sent.
-                if not stream_started_at:
+                if not response.stream_started_at:
                     raise
         except ClientDisconnect:
-            status = CLIENT_CLOSED_REQUEST
+            response.status = CLIENT_CLOSED_REQUEST
         except Exception as error:
             # This is the outermost handler: the error is logged and never shown to the client.
-            if status:
-                raise  # The response has started, so the server logs the error and closes the connection.
-            response = await _respond_to_unhandled(Request(scope), error)
-            await response(scope, receive, send_and_record_status)
+            if response.is_disconnect(error):
+                raise
 
-        return status, stream_started_at or _monotonic()
+            fields = {"method": scope.get("method", "GET"), "path": route.find_loggable_path(scope)}
+            if response.status or scope["type"] == "websocket":
+                _report_late_error(error, response, fields)
+                raise
+
+            error_response = await _respond_to_unhandled(Request(scope), error, fields)
+            await error_response(scope, receive, send)
 
 
-async def _respond_to_unhandled(request: Request, error: Exception) -> Response:
+@dataclass(frozen=True, slots=True)
+class _RouteLabel:
+    """The application and the root path with which a request has arrived, from which its route can be named."""
+
+    app: FastAPI
+    root_path: str
+
+    def find(self, scope: Scope) -> str:
+        """Return the request's whole route template. As a metric label, raw paths would be unbounded."""
+        is_mounted = "app_root_path" in scope
+        if not is_mounted and (route := get_matched_route(scope)):
+            return str(getattr(route, "path", "unmatched"))
+
+        path = scope["path"].removeprefix(self.root_path)
+        return find_template(self.app.routes, path, scope.get("method")) or "unmatched"
+
+    def find_loggable_path(self, scope: Scope) -> str:
+        """Return the request's path, or its template if it had no valid token: then the path may be its credential."""
+        return self.find(scope) if current_request().caller is None else str(scope["path"])
+
+
+def _report_late_error(error: Exception, response: ResponseProgress, fields: _LogFields) -> None:
+    """Log an error that cannot become a response. It counts as 500, unless the client has its whole response."""
+    if response.is_complete and response.status < 500:
+        log_instead_of_server("HTTP request failed after its response", error, fields)
+        return
+
+    log_instead_of_server("HTTP request failed", error, fields)
+    response.status = max(response.status, 500)
+
+
+async def _respond_to_unhandled(request: Request, error: Exception, fields: _LogFields) -> Response:
     """Log an error, and return the response of the application's handler for `Exception` or 500, or problem details.
 
     A value that the database cannot store is taken to be the client's, and gets 400.
     """
-    fields = {"method": request.method, "path": _loggable_path(request.scope)}
     if problem := describe_unstorable_value(error):
         log.warning(
             "HTTP request refused: declare the limit in the route's types",
@@ -403,12 +451,23 @@ async def _respond_to_unhandled(request: Request, error: Exception) -> Response:
 
     log.error("HTTP request failed", exc_info=error, extra=fields)
     handlers = get_service_app(request).exception_handlers
-    if handler := handlers.get(Exception) or handlers.get(500):
-        response: Any = await run_in_threadpool(handler, request, error)
-        if inspect.isawaitable(response):
-            response = await response
-        return cast(Response, response)
+    handler = handlers.get(Exception) or handlers.get(500) or _on_internal_error
+    return await cast("Awaitable[Response]", handler(request, error))
 
+
+async def _call_error_handler(
+    handler: Callable[..., Any], request: Request, error: Exception
+) -> Response:
+    """Return the response of an application's handler for `Exception` or 500, or problem details if that fails."""
+    try:
+        response = await run_in_threadpool(handler, request, error)
+        return cast(Response, await response if inspect.isawaitable(response) else response)
+    except Exception:  # The application's handler may raise anything.
+        log.exception("HTTP exception handler failed")
+        return await _on_internal_error(request, error)
+
+
+async def _on_internal_error(request: Request, _error: Exception) -> Response:
     return problem_response(
         500, "internal", "the error is logged under this trace id", request.scope
     )
@@ -437,8 +496,8 @@ def _build_request_metadata(scope: Scope, priority: Priority, now: float) -> Req
     return RequestMetadata(deadline, priority, client=default.client)
 
 
-def _record_metrics(scope: Scope, status: int, seconds: float) -> None:
-    requests, duration = _get_metrics(_method_label(scope), _route_label(scope), status)
+def _record_metrics(scope: Scope, route: str, status: int, seconds: float) -> None:
+    requests, duration = _get_metrics(_method_label(scope), route, status)
     requests.inc()
     duration.observe(seconds)
 
@@ -461,19 +520,9 @@ def init_request_metrics(app: FastAPI) -> None:
                     metrics.HTTP_REQUESTS.labels(method, path, status)
 
 
-def _loggable_path(scope: Scope) -> str:
-    """Return the request's path, or only its template if it had no valid token: then the path may be its credential."""
-    return _route_label(scope) if current_request().caller is None else str(scope["path"])
-
-
-def _route_label(scope: Scope) -> str:
-    """Return the request's route template as a metric label. Raw paths would make the cardinality unbounded."""
-    return getattr(get_matched_route(scope), "path", "unmatched")
-
-
 def _method_label(scope: Scope) -> str:
     """Return the request's HTTP method as a metric label, or OpenTelemetry's `_OTHER` for an unknown method."""
-    method: str = scope["method"]
+    method: str = scope.get("method", "GET")  # A WebSocket has none.
     return method if method in _KNOWN_METHODS else "_OTHER"
 
 
