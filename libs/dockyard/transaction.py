@@ -4,19 +4,27 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, TypeVar, cast
 
+from opentelemetry.context import Context, get_current
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard.context.unit_of_work import TRANSACTION_ENDED, UnitOfWork
+from dockyard.context.unit_of_work import TRANSACTION_ENDED, UnitOfWork, run_callback
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate
 from dockyard.execution_mode import ExecutionMode
 from dockyard.messaging.outbox import Publisher
 from dockyard.messaging.topics import Topic
-from dockyard.telemetry.tracing import current_traceparent, has_trace, root_span
+from dockyard.telemetry.tracing import (
+    current_traceparent,
+    has_trace,
+    leave_polling,
+    restore_context,
+    root_span,
+    use_context,
+)
 from dockyard.timers.scheduler import Scheduler, TimerCommand
 
 A = TypeVar("A", bound=Aggregate)
@@ -226,7 +234,9 @@ class Transaction:
         if self.unit.is_closed:
             raise RuntimeError(TRANSACTION_ENDED)
 
-        self.unit.after_commit(callback)
+        # The commit of a group runs in the trace of only one of its members.
+        trace = restore_context(self._traceparent) if self._traceparent else get_current()
+        self.unit.after_commit(partial(_run_in_trace, callback, trace))
 
     def start_saga(self, saga: Any, start: Callable[[], None]) -> None:
         """Call `start`. A simulated transaction records `saga` instead."""
@@ -269,3 +279,8 @@ async def _require_started(unit: UnitOfWork, coroutines: Sequence[Any]) -> None:
         coroutine.close()
     if forgotten:
         raise TypeError(f"{forgotten[0].__qualname__} was not awaited: put `await` before the call")
+
+
+def _run_in_trace(callback: Callable[[], object], trace: Context) -> None:
+    with use_context(trace), leave_polling():
+        run_callback(callback)

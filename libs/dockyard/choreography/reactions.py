@@ -67,7 +67,7 @@ from dockyard.payload_types import annotations_of, is_model
 from dockyard.saga.log.entries import REQUEST_FAILED
 from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import record_error, restore_context
+from dockyard.telemetry.tracing import record_error, restore_context, use_span
 from dockyard.transaction import Transaction
 
 # Selects the ids whose step another caller has run (`is_reused`), and those whose record is missing and may have
@@ -267,7 +267,8 @@ class Reaction:
         except (Exception, asyncio.CancelledError) as error:
             # Nothing is awaited here, so this task was not cancelled.
             extra = {"transaction_id": received.tx.id, "step": action.name}
-            log.exception("choreography: a step's request function failed", extra=extra)
+            with use_span(received.delivery.span):
+                log.exception("choreography: a step's request function failed", extra=extra)
 
             # The message is published, and the error's own text may quote the event.
             message = (

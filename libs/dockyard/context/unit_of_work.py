@@ -109,11 +109,7 @@ class UnitOfWork:
 
         with leave_polling():
             for callback in callbacks:
-                try:
-                    callback()
-                except (Exception, asyncio.CancelledError):
-                    # Raising would make the caller retry committed work.
-                    log.exception("after-commit callback failed")
+                run_callback(callback)
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
@@ -177,3 +173,11 @@ async def open_unit(
     # Any replica may commit a prepared transaction, or roll it back.
     if not connection.is_prepared:
         unit.notify_committed()
+
+
+def run_callback(callback: Callable[[], object]) -> None:
+    """Call an `after_commit` callback, and log its error. Raising would make the caller retry committed work."""
+    try:
+        callback()
+    except (Exception, asyncio.CancelledError):
+        log.exception("after-commit callback failed")

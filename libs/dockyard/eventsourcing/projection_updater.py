@@ -45,7 +45,9 @@ from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.suspects import UNGUARDED, AttemptGuard
 from dockyard.payloads import describe_exception, to_safe_text
 from dockyard.process.failpoints import declare_failpoints, failpoint
+from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import child_span, mark_failed, restore_context, use_context
 
 T = TypeVar("T")
 
@@ -371,7 +373,12 @@ class ProjectionUpdater:
             "position": event.position,
             "type": event.type,
         }
-        log.error(message, extra=extra, exc_info=error)
+        with (
+            use_context(restore_context(event.traceparent)),
+            child_span(f"project {event.type}", attributes={names.PROJECTION: self._name}) as span,
+        ):
+            mark_failed(span, type(error).__name__, str(error))
+            log.error(message, extra=extra, exc_info=error)
 
         reason = to_safe_text(describe_exception(error), MAX_REASON_LENGTH)
         if event.position in self._unrecorded and not isinstance(error, HandlerTimeoutError):

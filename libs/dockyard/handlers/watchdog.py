@@ -4,7 +4,7 @@ import asyncio
 import math
 import traceback
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
@@ -105,6 +105,8 @@ class Watchdog:
         self._loop = asyncio.get_running_loop()
         self._timed_out: asyncio.Future[_MissedLimit] = self._loop.create_future()
         self._name = "a handler"
+        # The context variables of the latest handler. In a group, only they have that handler's trace.
+        self._variables: Context | None = None
         self._timer: HandlerTimer | None = None
 
     async def run(self, work: Coroutine[Any, Any, R]) -> R:
@@ -139,6 +141,7 @@ class Watchdog:
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
         seconds += self._settings.breakpoint_seconds
         variables = invocation.variables.copy()
+        self._variables = variables
         limit = TimeLimit.after(seconds, seconds)
         variables.run(handler_time_limit.set, limit)
 
@@ -254,7 +257,7 @@ class Watchdog:
                 return _lock_wait_error(self._name)
 
         extra = {"handler": self._name, "timeout_seconds": limit.seconds, "waiting_at": limit.stack}
-        log.error("handler timed out", extra=extra)
+        self._log_error("handler timed out", extra)
         return error
 
     def _report_idle_timeout(self) -> HandlerTimeoutError:
@@ -262,11 +265,13 @@ class Watchdog:
             f"the database ended an idle transaction, because code blocked the event loop during {self._name};"
             " move blocking code to `asyncio.to_thread`, or raise DATABASE_IDLE_TRANSACTION_TIMEOUT_SECONDS"
         )
-        log.error(
-            "handler timed out in an idle transaction",
-            extra={"handler": self._name, "error": message},
-        )
+        extra = {"handler": self._name, "error": message}
+        self._log_error("handler timed out in an idle transaction", extra)
         return HandlerTimeoutError(message, details=IDLED_OUT)
+
+    def _log_error(self, message: str, extra: Mapping[str, object]) -> None:
+        variables = self._variables or copy_context()
+        variables.run(log.error, message, extra=extra)
 
     async def _abandon(self, task: "asyncio.Task[Any]") -> None:
         if self._connection is None:

@@ -12,7 +12,7 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -71,6 +71,7 @@ from dockyard.resilience.failure_classification import (
     requested_wait_seconds,
 )
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import restore_context, use_context, use_span
 
 MAX_FAILURES = 5
 DEFAULT_RETRY = RetryPolicy(MAX_FAILURES, first_delay_seconds=0.1, max_delay_seconds=30.0)
@@ -454,9 +455,10 @@ class JobQueue:
         if decision.counts or not job.failing_seconds:
             is_remote = isinstance(error, httpx.HTTPStatusError | InDoubtError)
             shows_stack = cause is FailureCause.OWN and not is_remote
-            log.warning(
-                "job failed", extra=_log_fields(failed), exc_info=error if shows_stack else None
-            )
+            with _use_trace_of(job):
+                log.warning(
+                    "job failed", extra=_log_fields(failed), exc_info=error if shows_stack else None
+                )
         return cause
 
     def _has_recent_success(self, state: _KindState) -> bool:
@@ -488,7 +490,8 @@ class JobQueue:
 
         for item in failed:
             if item.decision.parks and item.job.id in recorded:
-                log.error("job became a dead letter", extra=_log_fields(item))
+                with _use_trace_of(item.job):
+                    log.error("job became a dead letter", extra=_log_fields(item))
             elif item.decision.delay_seconds < 2 * POLL_INTERVAL_SECONDS:
                 asyncio.get_running_loop().call_later(item.decision.delay_seconds, self.wake)
 
@@ -553,6 +556,11 @@ def _describe(error: Exception) -> str:
     if isinstance(error, InDoubtError):
         return to_safe_text(format_error(error.code, error.message), table.MAX_ERROR_LENGTH)
     return to_safe_text(describe_exception(error), table.MAX_ERROR_LENGTH)
+
+
+def _use_trace_of(job: Job) -> AbstractContextManager[object]:
+    """Make the span of a job's attempt current, or else the span that has added the job."""
+    return use_span(job.span) if job.span else use_context(restore_context(job.traceparent))
 
 
 def _log_fields(failed: _FailedJob) -> dict[str, object]:

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 import msgspec
+from opentelemetry.trace import Span
 from sqlalchemy import text
 
 from dockyard.context.unit_of_work import UnitOfWork
@@ -116,7 +117,7 @@ class NewJob:
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Job:
     """A job that this replica has claimed.
 
@@ -126,6 +127,7 @@ class Job:
         failing_seconds: The time since the first failed attempt.
         age_seconds: The time from the job's creation to this claim.
         claimed_at: A monotonic time before the claim, from which its lease can be measured.
+        span: The span of this attempt, if its kind makes one. The attempt's failure is logged in it.
     """
 
     id: int
@@ -140,6 +142,7 @@ class Job:
     age_seconds: float
     attributes: Mapping[str, Any] = field(kw_only=True)
     claimed_at: float = field(kw_only=True)
+    span: Span | None = field(default=None, kw_only=True, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

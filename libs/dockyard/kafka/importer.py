@@ -42,6 +42,7 @@ from dockyard.messaging.tracing import process_spans
 from dockyard.payloads import Codec, describe_exception
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import use_span
 from dockyard.transaction import Transaction
 
 # With this many failed messages the import pauses. A wrong handler would otherwise copy the topic into the database.
@@ -174,6 +175,7 @@ class Importer:
                     connection, [delivery], describe_exception(error), dead_lettered=is_final
                 )
             self._queue.wake()
+            self._log_failure(delivery, error)
         else:
             unit.notify_committed()
 
@@ -196,6 +198,18 @@ class Importer:
             )
             async with self._moving(stream, offset) as connection:
                 await self._report(connection, stream, stream, problem)
+
+    def _log_failure(self, delivery: DeliveredEvent, error: Exception) -> None:
+        """Log why a record was queued, in its span. The job queue logs the later attempts."""
+        if isinstance(error, UnavailableError):
+            return
+
+        extra = {"group": self.group, "key": delivery.subject, "error": describe_exception(error)}
+        with use_span(delivery.span):
+            if isinstance(error, InterruptedTooOftenError):
+                log.error("job became a dead letter", extra=extra)
+            else:
+                log.warning("import from Kafka queued a failed record", extra=extra, exc_info=error)
 
     def _stream(self, partition: int) -> str:
         return f"kafka/{self.topic}:{self._topic_id}:{partition}"

@@ -112,6 +112,7 @@ class EventQueue:
 
         async def run(job: Job) -> None:
             with process_spans(group, [from_job(job)]) as (delivery,):
+                job.span = delivery.span
                 await executor.submit((job, delivery), key=job.id)
 
         slots = MAX_GROUP_SIZE if is_grouped else CLAIMS_PER_CONNECTION * executor.max_concurrency

@@ -122,6 +122,7 @@ class ExternalSubscriber:
     async def _deliver(self, job: Job) -> None:
         try:
             with process_spans(self.group, [from_job(job)]) as (event,):
+                job.span = event.span
                 deadline = job.claimed_at + self._kind.lease_seconds - CLEAN_UP_SECONDS
                 await self._call_handler(event, deadline)
         except HandlerTimeoutError as error:  # The outside system hangs, which is an outage.

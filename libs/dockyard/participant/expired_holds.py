@@ -175,7 +175,8 @@ class HoldResolver:
         transaction_id = hold["subject"]
 
         span_name = name_span(hold["step"], mode, operation)
-        with root_span(span_name, attributes={names.TRANSACTION_ID: transaction_id}):
+        with root_span(span_name, attributes={names.TRANSACTION_ID: transaction_id}) as span:
+            job.span = span
             command = ActionCommand(
                 action, transaction_id, operation, None, hold["step"], mode, hold["by"]
             )

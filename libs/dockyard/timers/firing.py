@@ -109,8 +109,9 @@ def declare_firing(
         attributes = {names.TRANSACTION_ID: job.key} if category == "timer" else None
         with (
             use_context(restore_context(job.traceparent)),
-            open_span(f"{category} {name}", attributes=attributes),
+            open_span(f"{category} {name}", attributes=attributes) as span,
         ):
+            job.span = span
             await executor.submit(job, key=job.id)
         return None
 

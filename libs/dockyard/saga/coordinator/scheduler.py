@@ -35,6 +35,7 @@ from dockyard.saga.state_machine import COMPENSATED, COMPLETED, SagaState
 from dockyard.saga.steps.invoker import StepInvoker
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import restore_context, use_context
 
 # The number of sagas of one kind that a process runs at once, including urgent ones. Each takes about 10 KiB.
 MAX_IN_FLIGHT = 2000
@@ -272,24 +273,13 @@ class SagaScheduler:
 
     async def _drive(self, driver: SagaDriver, instance: SagaInstance) -> None:
         """Run one turn of a saga. An error stops only this saga, which stays runnable."""
-        extra = {"saga_id": instance.saga_id, "saga": instance.saga}
         try:
             await driver.run()
-        except* Exception as errors:
+        except* Exception as errors:  # noqa: BLE001
             # The outermost loop of one saga: a bug here must not stop the other sagas.
             self._skipped_until[instance.saga_id] = self._clock.monotonic() + RETRY_SECONDS
-            match errors.exceptions[0]:
-                case LogConflictError():
-                    log.info("saga left to its new owner", extra=extra)
-                case DockyardError(message=message):
-                    log.warning(
-                        "saga stopped; a replica will take it over",
-                        extra={**extra, "error": message},
-                    )
-                case _:
-                    log.exception(
-                        "saga failed unexpectedly; a replica will take it over", extra=extra
-                    )
+            with use_context(restore_context(instance.traceparent)):
+                _log_stop(instance, errors)
         finally:
             del self.drivers[instance.saga_id]
             self._counts[instance.saga] -= 1
@@ -301,3 +291,21 @@ class SagaScheduler:
 
 def _key(instance: SagaInstance) -> tuple[str, int]:
     return instance.saga, instance.version
+
+
+def _log_stop(instance: SagaInstance, errors: ExceptionGroup[Exception]) -> None:
+    """Log the error that has ended a saga's turn."""
+    extra = {"saga_id": instance.saga_id, "saga": instance.saga}
+    match errors.exceptions[0]:
+        case LogConflictError():
+            log.info("saga left to its new owner", extra=extra)
+        case DockyardError(message=message):
+            log.warning(
+                "saga stopped; a replica will take it over", extra={**extra, "error": message}
+            )
+        case _:
+            log.error(
+                "saga failed unexpectedly; a replica will take it over",
+                extra=extra,
+                exc_info=errors,
+            )
