@@ -27,7 +27,8 @@ MAX_SAGA_VALUE_BYTES = 1024 * 1024
 MAX_ERROR_TEXT_LENGTH = 1000
 # A value may have line breaks, so the match ends only at SQLAlchemy's next section or at the end of the exception.
 QUOTED_VALUES = re.compile(
-    r"(DETAIL:  Failing row contains |DETAIL:  Key |invalid input for query argument \$\d+: ).*?"
+    r"(DETAIL:  Failing row contains |DETAIL:  Key |invalid input for query argument \$\d+: "
+    r"|invalid input (?:syntax for type|value for enum) [\w .]+: ).*?"
     r"(?=\n\[SQL: |\n\nThe above exception|\n\nDuring handling|\Z)",
     re.DOTALL,
 )

@@ -32,6 +32,7 @@ pytestmark = pytest.mark.xdist_group("shared-platform")
 CALLER_SPAN_ID = "00f067aa0ba902b7"
 TRACESTATE = "rojo=00f067aa0ba902b7"
 ROOT = "order: POST /v1/orders"
+GRPC_ROOT = "order: shop.order.v1.OrderService/PlaceOrder"
 
 PROVIDER_CALL = "payment: psp charge > payment: POST > psp: POST /v1/charges"
 # The first hops of a choreography: each consumer is the child of its publisher.
@@ -146,6 +147,24 @@ def place(
     return trace_id, response.json()["order_id"]
 
 
+def place_over_grpc(shop: PlatformClient) -> tuple[str, str]:
+    """Place an order over gRPC in a new trace. Return the trace id and the order id."""
+    trace_id = secrets.token_hex(16)
+    request = order_pb2.PlaceOrderRequest(
+        idempotency_key=trace_id,
+        lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
+        card_token="tok_ok",
+        ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
+        wait_seconds=20,
+    )
+    with grpc.insecure_channel(shop.platform.services["order"].grpc_address) as channel:
+        caller = (("traceparent", f"00-{trace_id}-{CALLER_SPAN_ID}-01"), *shop.user("ada").items())
+        response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(
+            request, metadata=caller, timeout=30
+        )
+    return trace_id, response.order.order_id
+
+
 @pytest.mark.parametrize("mode", CONFIRMED)
 def test_a_confirmed_order_is_one_trace_without_errors(
     mode: str, shop: PlatformClient, collector: LocalTraceCollector
@@ -250,25 +269,12 @@ def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(
 
 
 def test_an_order_over_grpc_has_the_method_as_its_root(
-    shop: PlatformClient, collector: LocalTraceCollector, platform: LocalPlatform
+    shop: PlatformClient, collector: LocalTraceCollector
 ) -> None:
-    trace_id = secrets.token_hex(16)
-    request = order_pb2.PlaceOrderRequest(
-        idempotency_key=trace_id,
-        lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
-        card_token="tok_ok",
-        ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
-        wait_seconds=20,
-    )
-    with grpc.insecure_channel(platform.services["order"].grpc_address) as channel:
-        caller = (("traceparent", f"00-{trace_id}-{CALLER_SPAN_ID}-01"), *shop.user("ada").items())
-        response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(
-            request, metadata=caller, timeout=30
-        )
-    method = "order: shop.order.v1.OrderService/PlaceOrder"
-    root = wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
+    trace_id, order_id = place_over_grpc(shop)
+    root = wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"], GRPC_ROOT)[0]
     assert (root.attributes[span_attributes.ORDER_ID], root.attributes[names.RPC_STATUS]) == (
-        response.order.order_id,
+        order_id,
         "OK",
     )
 

@@ -18,6 +18,7 @@ from dockyard.network.urls import GRPC_NO_PROXY, is_host_port
 from dockyard.request.metadata import current_request
 from dockyard.request.sent_requests import NotDeliveredError, begin_request
 from dockyard.telemetry import names
+from dockyard.telemetry.instrumentations import suppress_instrumentation
 from dockyard.timeouts import FIXED_TIMEOUTS, FixedTimeouts
 
 MAX_RECONNECT_BACKOFF_MS = 500
@@ -153,7 +154,10 @@ async def call_unary(
 
     begin_request()  # An enclosing outside call may now have an effect.
     try:
-        response = await method(request, timeout=timeout, metadata=(*headers.items(), *metadata))
+        with suppress_instrumentation():
+            response = await method(
+                request, timeout=timeout, metadata=(*headers.items(), *metadata)
+            )
     except grpc.aio.AioRpcError as error:
         if is_outside:
             raise from_outside_error(error) from error

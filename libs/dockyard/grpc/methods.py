@@ -13,6 +13,7 @@ from google.rpc import code_pb2
 from grpc_status import rpc_status
 from msgspec.structs import replace
 from opentelemetry import propagate, trace
+from opentelemetry.context import Context
 from opentelemetry.trace import SpanKind
 
 from dockyard.clock import SystemClock, fail_on_stray_cancellation
@@ -180,7 +181,7 @@ class ServedMethod:
 
     def _trace(self, metadata: Iterable[tuple[str, str | bytes]]) -> AbstractContextManager[None]:
         if self._name == COMMAND_STREAM:
-            return nullcontext()
+            return use_context(Context())  # Each command has its own trace.
         return unsampled_trace() if self._is_standard else _server_span(self._name, metadata)
 
     async def _handle(self, context: ServicerContext) -> bytes | None:
@@ -277,7 +278,7 @@ def _server_span(method: str, metadata: Iterable[tuple[str, str | bytes]]) -> It
             headers[name] = f"{headers[name]},{value}" if name in headers else value
 
     with (
-        use_context(propagate.extract(headers)),
+        use_context(propagate.extract(headers, Context())),
         tracer.start_as_current_span(
             method,
             kind=SpanKind.SERVER,

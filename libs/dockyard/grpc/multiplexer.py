@@ -14,6 +14,7 @@ import grpc
 
 from dockyard.errors import DockyardError, InDoubtError, RejectedError
 from dockyard.grpc.errors import from_rpc_error
+from dockyard.telemetry.instrumentations import suppress_instrumentation
 from dockyard.v1.participant_pb2 import ExecuteRequest
 
 STREAM_POOL_SIZE = 2
@@ -104,7 +105,9 @@ class GrpcCommandMultiplexer:
             self._retired[-1].close()
 
         if len(self._streams) < STREAM_POOL_SIZE:
-            stream = _MultiplexedStream(self._open_stream(), now + STREAM_LIFETIME_SECONDS)
+            with suppress_instrumentation():  # The stream outlives the trace of its first command.
+                call = self._open_stream()
+            stream = _MultiplexedStream(call, now + STREAM_LIFETIME_SECONDS)
             self._streams.appendleft(stream)
         self._streams.rotate(-1)
         return self._streams[-1]

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
-from fastapi import FastAPI
+from fastapi.applications import FastAPI
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from dockyard.auth.declarations import iter_endpoints

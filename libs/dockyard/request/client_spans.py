@@ -10,6 +10,7 @@ from opentelemetry.util.types import Attributes
 from dockyard.errors import DockyardError
 from dockyard.request.sent_requests import is_in_outside_call
 from dockyard.telemetry import names
+from dockyard.telemetry.instrumentations import suppress_instrumentation
 from dockyard.telemetry.tracing import start_outgoing_span, use_span
 
 
@@ -52,7 +53,7 @@ class ClientSpanRecorder:
         span = self._start_span()
 
         try:
-            with use_span(span):
+            with use_span(span), suppress_instrumentation():
                 yield span
         except Exception as error:
             self.fail(span, _name_error(error))

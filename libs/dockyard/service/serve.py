@@ -50,6 +50,7 @@ from dockyard.settings import (
     load_settings,
     split_list,
 )
+from dockyard.telemetry.instrumentations import suppress_instrumentation
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 
@@ -438,7 +439,9 @@ async def _start_grpc_servers(
         if grpc_server is not None and port:
             server, _ = grpc_server
             bind_grpc(server, settings.host, port, get_certificate_store(settings.tls_directory))
-            await server.start()
+            # The server's interceptors inherit this. Each method then runs in a new trace context, without it.
+            with suppress_instrumentation():
+                await server.start()
             started.append(grpc_server)
     return started
 

@@ -20,6 +20,7 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExport
 from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF
 
+from dockyard.telemetry.sql_spans import SqlSafeTracerProvider
 from dockyard.telemetry.tracing import derived_span_id
 
 TRACES_EXPORTER = "OTEL_TRACES_EXPORTER"
@@ -75,7 +76,7 @@ def _build_provider(service: str, version: str) -> TracerProvider:
     if exporter is None:
         return TracerProvider(sampler=DEFAULT_OFF, resource=resource)
 
-    provider = TracerProvider(resource=resource, id_generator=DerivedSpanIdGenerator())
+    provider = SqlSafeTracerProvider(resource=resource, id_generator=DerivedSpanIdGenerator())
     delay_ms = None if _getenv_first(otel.OTEL_BSP_SCHEDULE_DELAY) else EXPORT_DELAY_MS
     provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=delay_ms))
     return provider

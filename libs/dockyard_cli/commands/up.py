@@ -1,12 +1,14 @@
 """The `dockyard up` command, which starts a local instance."""
 
 import asyncio
+import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pkgutil import resolve_name
 from typing import Annotated, Any
 
 import typer
+from opentelemetry import trace
 from rich.console import Group
 
 from dockyard.clock import SystemClock
@@ -14,7 +16,7 @@ from dockyard.errors import DockyardError
 from dockyard.telemetry.logs import configure_logging
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.credentials import TOKEN_ENV, environment_token, with_admin_scheme
-from dockyard_cli.errors import translate_write_errors
+from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.logfiles import open_append
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
@@ -100,6 +102,8 @@ def up(  # noqa: PLR0913, PLR0917  (one parameter per option)
     run `dockyard down`. If the platform is already running, nothing changes, except that --set restarts the services
     that it names. If a service cannot start with the new settings, its old process keeps running.
     """
+    _refuse_shared_tracer_provider()
+
     platform = LocalPlatform.open(home)
     options = PlatformOptions.from_environ()
     options = replace(
@@ -128,6 +132,16 @@ def up(  # noqa: PLR0913, PLR0917  (one parameter per option)
                 print_progress(f"restarting {process} with the new settings")
                 platform.rolling_restart(process, environ=options.environ[service])
         _print_started(platform, options, as_json, already_up=True)
+
+
+def _refuse_shared_tracer_provider() -> None:
+    """Raise an error if `opentelemetry-instrument` has set up the SDK, which the forked services would inherit."""
+    has_provider = not isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider)
+    if has_provider and "opentelemetry.instrumentation.auto_instrumentation" in sys.modules:
+        raise HostEnvironmentError(
+            "all services would share one tracer provider, without their names and the local trace store:"
+            " run `opentelemetry-instrument --configurator none dockyard up`"
+        )
 
 
 async def load_sample_data(
