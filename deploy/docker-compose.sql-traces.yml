@@ -7,6 +7,7 @@
 x-instrumented: &instrumented
   entrypoint: [opentelemetry-instrument, --configurator, none, python, -P, -m, dockyard]
 
+# List every service and replica of docker-compose.yml, and no others.
 services:
   order: *instrumented
   order-2: *instrumented
