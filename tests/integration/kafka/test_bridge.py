@@ -1,7 +1,9 @@
 """Tests of the Kafka bridge that need no broker: its declarations, and what an import does with the records it gets."""
 
 import asyncio
+import io
 import json
+import logging
 import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -9,6 +11,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any
 
 import pytest
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import BaseModel, ValidationError
 from sqlalchemy import text
 
@@ -33,6 +36,7 @@ from dockyard.kafka.settings import KafkaSettings
 from dockyard.messaging import event_queue
 from dockyard.messaging.inbox import AlreadyConsumedError
 from dockyard.payloads import codec_for
+from dockyard.telemetry.logs import create_json_handler
 from tests.integration.kafka.relay import READINGS, Reading, store
 from tests.support.jobs import run_jobs
 from tests.support.running_service import RunningService, run_service
@@ -175,6 +179,30 @@ async def test_a_dead_letter_holds_back_only_its_key_until_it_is_retried(
         while await run_jobs(test.running.context):
             pass
         assert await test.effects() == [("b", 2), ("a", 0), ("a", 1)]
+
+
+async def test_the_first_failure_of_a_record_is_logged_in_its_span(
+    database: str, spans: InMemorySpanExporter
+) -> None:
+    async def handle(tx: Transaction, message: KafkaMessage[Reading]) -> None:
+        raise KeyError("no such sensor")
+
+    log = io.StringIO()
+    handler = create_json_handler("test", log)
+    logger = logging.getLogger("dockyard.kafka")
+
+    async with importing(database, {"*": handle}) as test:
+        replica = await test.join()
+        logger.addHandler(handler)
+        try:
+            await replica.handle(0, 0, reading(0))
+        finally:
+            logger.removeHandler(handler)
+
+    (span,) = spans.get_finished_spans()
+    line = json.loads(log.getvalue())
+    assert line["span_id"] == f"{span.context.span_id:016x}"
+    assert "no such sensor" in line["exception"]
 
 
 async def test_a_lost_database_connection_makes_no_dead_letter(database: str) -> None:

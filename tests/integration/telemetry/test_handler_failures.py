@@ -70,7 +70,7 @@ def read_log() -> Iterator[ReadLog]:
 
 async def wait_for_lines(read_log: ReadLog, message: str, count: int) -> None:
     async def are_logged() -> bool:
-        return sum(line["message"] == message for line in read_log()) >= count
+        return [line["message"] for line in read_log()].count(message) >= count
 
     await until(are_logged)
 

@@ -81,7 +81,16 @@ def test_only_final_errors_fail_a_span(
 
 
 @pytest.mark.parametrize(
-    ("message", "exported"), [("half \ud800", "half ?"), ("x" * 5_000, "x" * 1_000)], ids="ab"
+    ("message", "exported"),
+    [
+        ("half \ud800", "half ?"),
+        ("x" * 5_000, "x" * 1_000),
+        (
+            'invalid input syntax for type integer: "ada"',
+            "invalid input syntax for type integer: [values hidden]",
+        ),
+    ],
+    ids="abc",
 )
 def test_an_error_message_is_made_exportable(
     message: str, exported: str, spans: InMemorySpanExporter
