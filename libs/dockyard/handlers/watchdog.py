@@ -270,7 +270,7 @@ class Watchdog:
         return HandlerTimeoutError(message, details=IDLED_OUT)
 
     def _log_error(self, message: str, extra: Mapping[str, object]) -> None:
-        variables = self._variables or copy_context()
+        variables = self._variables.copy() if self._variables is not None else copy_context()
         variables.run(log.error, message, extra=extra)
 
     async def _abandon(self, task: "asyncio.Task[Any]") -> None:
