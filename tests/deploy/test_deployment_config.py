@@ -223,7 +223,7 @@ def test_compose_mounts_nothing_from_the_checkout(file: str) -> None:
     mounts = [
         mount for container in config["services"].values() for mount in container.get("volumes", ())
     ]
-    assert {mount.partition(":")[0] for mount in mounts} <= config["volumes"].keys()
+    assert {mount.partition(":")[0] for mount in mounts} <= config.get("volumes", {}).keys()
 
 
 def test_compose_isolates_containers_unless_the_user_opts_out() -> None:
