@@ -32,7 +32,7 @@ from tests.support import kept_connections
 from tests.support.participant_commands import CONFIRM, RESERVE
 from tests.support.running_service import run_service
 from tests.support.shop_system import migrations_of
-from tests.support.waiting import until
+from tests.support.waiting import until, work_for
 
 # By default, PostgreSQL may keep a statement's plan from its sixth execution on.
 CALLS_BEFORE_GROWTH = 8
@@ -323,7 +323,7 @@ async def call_while_tables_grow(
             for table, key_columns in keys.items():
                 await copy_row(connection, table, key_columns.split())
             # The driver expires statements with timers of this event loop, which all fire before this one.
-            await asyncio.sleep(MAX_PLAN_AGE_SECONDS)
+            await work_for(MAX_PLAN_AGE_SECONDS)
 
         for table in keys:
             if not table.startswith("dockyard."):

@@ -114,7 +114,9 @@ class ServiceContext:
 
         if peer not in self._grpc_clients:
             self._grpc_clients[peer] = self._create_grpc_client(peer, None, ())
-        return self._grpc_clients[peer].with_backoff(backoff)
+
+        shared = self._grpc_clients[peer]
+        return shared if backoff is DEFAULT_BACKOFF else shared.with_backoff(backoff)
 
     def http_client(
         self,

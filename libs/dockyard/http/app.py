@@ -393,7 +393,7 @@ class _MetadataAndMetricsMiddleware:
             response.status = CLIENT_CLOSED_REQUEST
         except Exception as error:
             # This is the outermost handler: the error is logged and never shown to the client.
-            if response.is_disconnect(error):
+            if response.is_unwanted(error):
                 raise
 
             fields = {"method": scope.get("method", "GET"), "path": route.find_loggable_path(scope)}

@@ -7,6 +7,7 @@ must see an error that comes after the start of a response, because only the ser
 import logging
 from collections.abc import Mapping
 
+from starlette.middleware.body_limit import RequestBodyLimitMiddleware
 from starlette.types import Message, Send
 from starlette.websockets import WebSocketDisconnect
 
@@ -38,7 +39,7 @@ class ResponseProgress:
         self.stream_started_at = 0.0
         self.is_complete = False
         self._send = send
-        self._send_error: OSError | None = None
+        self._send_error: Exception | None = None
 
     async def send(self, message: Message) -> None:
         """Pass an ASGI message on to the server."""
@@ -52,16 +53,21 @@ class ResponseProgress:
 
         try:
             await self._send(message)
-        except OSError as error:  # In ASGI, this means that the connection is closed.
+        except Exception as error:
             self._send_error = error
             raise
 
         if kind in _BODIES and not message.get("more_body"):
             self.is_complete = True
 
-    def is_disconnect(self, error: Exception) -> bool:
-        """Return whether an error only says that the client has gone."""
-        return isinstance(error, WebSocketDisconnect) or error is self._send_error
+    def is_unwanted(self, error: Exception) -> bool:
+        """Return whether an error only says that the response is no longer wanted, and so is no failure."""
+        if error is not self._send_error:
+            return isinstance(error, WebSocketDisconnect)
+
+        # In ASGI, `OSError` means that the client has gone. The body limit raises its error after it has sent 413.
+        is_from_body_limit = type(error).__module__ == RequestBodyLimitMiddleware.__module__
+        return isinstance(error, OSError) or is_from_body_limit
 
 
 def log_instead_of_server(message: str, error: Exception, fields: Mapping[str, object]) -> None:
