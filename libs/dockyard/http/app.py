@@ -24,6 +24,7 @@ from opentelemetry import trace
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.websockets import WebSocketDisconnect
 
 from dockyard.auth.declarations import (
     find_dependencies,
@@ -38,7 +39,7 @@ from dockyard.auth.routes import (
     identifies_caller,
     record_callers_of_overrides,
 )
-from dockyard.clock import SystemClock
+from dockyard.clock import SystemClock, fail_on_stray_cancellation
 from dockyard.db.errors import describe_unstorable_value
 from dockyard.errors import DockyardError, StartupError, UnavailableError
 from dockyard.http.docs_pages import LINKS, IndexPageLinks, docs_router, pages_router
@@ -362,14 +363,14 @@ class _MetadataAndMetricsMiddleware:
             with trace_scope, use_request_metadata(request):
                 await self._serve(scope, receive, response, route)
         finally:
-            status = response.status
+            status = response.status or 500  # Without a response, the server sends its own.
             # A request that fails because its client disconnected is not a server error.
             if request.client.is_disconnected and status >= 500:
                 status = CLIENT_CLOSED_REQUEST
 
             # The lifetime of a stream of events or of a WebSocket is not latency.
             seconds = (response.stream_started_at or _monotonic()) - started_at
-            _record_metrics(scope, route.find(scope), status or CLIENT_CLOSED_REQUEST, seconds)
+            _record_metrics(scope, route.find(scope), status, seconds)
 
     async def _serve(
         self, scope: Scope, receive: Receive, response: ResponseProgress, route: "_RouteLabel"
@@ -384,7 +385,13 @@ class _MetadataAndMetricsMiddleware:
 
         try:
             try:
-                await self._app(scope, receive, send)
+                with fail_on_stray_cancellation():
+                    await self._app(scope, receive, send)
+            except* WebSocketDisconnect:
+                # In an HTTP route, this is about the WebSocket of another client.
+                if scope["type"] != "websocket":
+                    raise
+                response.status = response.status or CLIENT_CLOSED_REQUEST
             except* BrokenResourceError:
                 # FastAPI raises this if a client disconnects while a server-sent event waits to be sent.
                 if not response.stream_started_at:

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 
 from starlette.middleware.body_limit import RequestBodyLimitMiddleware
 from starlette.types import Message, Send
-from starlette.websockets import WebSocketDisconnect
 
 from dockyard.clock import SystemClock
 from dockyard.http.normalisation import starts_event_stream
@@ -63,7 +62,7 @@ class ResponseProgress:
     def is_unwanted(self, error: Exception) -> bool:
         """Return whether an error only says that the response is no longer wanted, and so is no failure."""
         if error is not self._send_error:
-            return isinstance(error, WebSocketDisconnect)
+            return False
 
         # In ASGI, `OSError` means that the client has gone. The body limit raises its error after it has sent 413.
         is_from_body_limit = type(error).__module__ == RequestBodyLimitMiddleware.__module__

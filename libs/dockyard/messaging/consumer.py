@@ -26,6 +26,7 @@ from dockyard.clock import Clock
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.errors import translate_errors
+from dockyard.errors import UnavailableError
 from dockyard.jobs.table import append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.event_queue import EventQueue, MessageHandler, ObsoleteEvents, to_job
@@ -390,7 +391,11 @@ class Consumer:
             "subjects": subjects,
             "error": repr(error),
         }
-        log.info("consumer deferred a failed batch", extra=extra)
+        if isinstance(error, UnavailableError):
+            log.info("consumer deferred a failed batch", extra=extra)
+        else:
+            # If the retries succeed, no other line has this stack trace.
+            log.warning("consumer deferred a failed batch", extra=extra, exc_info=error)
 
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})

@@ -128,6 +128,11 @@ async def test_a_subscriber_fails_and_becomes_a_dead_letter_in_the_span_of_its_e
     assert_in_own_traces(lines, events)
     assert name_spans(lines, spans) == {"process Docked"}
 
+    if kind == "batch":
+        first = next(line for line in read_log() if line["message"].startswith("consumer deferred"))
+        assert "crashed for" in first["exception"]
+        assert first["trace_id"] in {event.trace_id for event in events}
+
 
 async def test_a_timer_and_a_schedule_fail_in_their_own_spans(
     make_database: DatabaseFactory, spans: InMemorySpanExporter, read_log: ReadLog

@@ -1,5 +1,6 @@
 """Tests that a request which fails is counted once, under its whole route, and logged once inside its span."""
 
+import asyncio
 import io
 import json
 import logging
@@ -15,6 +16,7 @@ from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Respo
 from fastapi.responses import StreamingResponse
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.websockets import WebSocketDisconnect
 
 from dockyard.http.app import create_app, prepare_apps
 from dockyard.telemetry import metrics
@@ -67,6 +69,22 @@ def create_routes() -> APIRouter:
             crash()
 
         return StreamingResponse(lines())
+
+    @routes.get("/cancelled/{name}")
+    async def after_cancelled_future() -> None:
+        future = asyncio.Future[None]()
+        future.cancel()
+        await future
+
+    @routes.get("/broadcast/{name}")
+    async def in_broadcast() -> None:
+        raise WebSocketDisconnect
+
+    @routes.websocket("/socket/group/{stage}")
+    async def in_task_group(socket: WebSocket) -> None:
+        await socket.accept()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(socket.receive_text())
 
     @routes.websocket("/socket/{stage}")
     async def in_socket(socket: WebSocket, stage: str) -> None:
@@ -159,8 +177,17 @@ async def test_a_failure_is_counted_and_logged_once(
     assert counted == {(template + route, status): 1}
 
 
-async def test_a_client_that_leaves_a_websocket_is_no_failure() -> None:
-    assert await visit(create_quay(), "/v1/socket/leave") == ([], {("/v1/socket/{stage}", 101): 1})
+@pytest.mark.parametrize("route", ["/v1/cancelled", "/v1/broadcast"])
+async def test_an_error_that_only_looks_like_a_disconnect_is_a_failure(route: str) -> None:
+    (line,), counted = await visit(create_quay(), f"{route}/puffin")
+
+    assert line["trace_id"] == TRACE_ID
+    assert counted == {(route + "/{name}", 500): 1}
+
+
+@pytest.mark.parametrize("route", ["/v1/socket", "/v1/socket/group"])
+async def test_a_client_that_leaves_a_websocket_is_no_failure(route: str) -> None:
+    assert await visit(create_quay(), f"{route}/leave") == ([], {(route + "/{stage}", 101): 1})
 
 
 @pytest.mark.parametrize("path", ["/v1/route/puffin", "/v1/background/puffin"])
