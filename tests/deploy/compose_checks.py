@@ -115,6 +115,20 @@ def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(
         project.trace_an_order()
 
 
+def test_the_documented_file_adds_sql_without_values_to_the_traces(docker: DockerCli) -> None:
+    chapter = (ROOT / "docs/patterns/tracing.md").read_text()
+    (files,) = re.findall(r"^export COMPOSE_FILE=(.*)", chapter, re.MULTILINE)
+
+    with compose_project(docker, "dockyard-sql", (82, 92), COMPOSE_FILE=files) as project:
+        url = project.trace_an_order().replace("/trace/", "/api/traces/")
+        (trace,) = httpx.get(url, timeout=60, trust_env=False).raise_for_status().json()["data"]
+
+    sql_spans = [span for span in trace["spans"] if "db.statement" in json.dumps(span["tags"])]
+    services = {trace["processes"][span["processID"]]["serviceName"] for span in sql_spans}
+    assert services >= {"order", "inventory", "payment", "shipping"}
+    assert "lamp" not in json.dumps(sql_spans)
+
+
 @pytest.mark.parametrize(
     "files", ["docker-compose.yml", "docker-compose.yml:deploy/docker-compose.tls.yml"]
 )
