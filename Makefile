@@ -158,6 +158,12 @@ check-all: $(STAMP) ## Run every check, which takes hours; STAGES="…" selects 
 
 # Occasional tasks.
 
+# Run a file of examples/plain on temporary servers, and print its requests and rows: `make plain-saga`.
+plain-%: examples/plain/%.py $(STAMP)
+	@echo "Running $< with the requests in tests/examples/plain/test_$*.py."
+	@GRPC_VERBOSITY=ERROR $(BIN)/python -m pytest --quiet --capture=no --show-capture=log --tb=short $(WARNINGS) \
+	  tests/examples/plain/test_$*.py::test_demonstration
+
 # Run a file of examples/patterns on temporary servers, and print its requests: `make example-saga`.
 example-%: examples/patterns/%.py $(STAMP)
 	@echo "Running $< with the requests in tests/examples/test_patterns.py."

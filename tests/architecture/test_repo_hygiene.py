@@ -181,6 +181,7 @@ def test_every_documented_make_target_exists() -> None:
     targets = {
         *make_targets(),
         *(f"example-{path.stem}" for path in ROOT.glob("examples/patterns/*.py")),
+        *(f"plain-{path.stem}" for path in ROOT.glob("examples/plain/*.py")),
     }
     assert ("README.md", "demo") in mentioned
     assert [(name, target) for name, target in sorted(mentioned) if target not in targets] == []
