@@ -34,25 +34,23 @@ PRELOADED = (
 
 def arm_kill(kill_point: int, marker: Path) -> None:
     """Kill this process at a point: 1 is before the first commit that writes, 2 is after it, and so on."""
-    points = count(1)
-
-    def pass_point() -> None:
-        if next(points) == kill_point:
-            marker.touch()
-            os.kill(os.getpid(), signal.SIGKILL)
+    commit_numbers = count(1)
+    fatal_commit = (kill_point + 1) // 2
 
     @event.listens_for(Session, "before_commit")
     def before_commit(session: Session) -> None:
         session.flush()
-        transaction_id = func.pg_current_xact_id_if_assigned()
-        session.info["has_written"] = session.scalar(select(transaction_id.is_not(None)))
-        if session.info["has_written"]:
-            pass_point()
+        has_written = session.scalar(select(func.pg_current_xact_id_if_assigned().is_not(None)))
+        if has_written and next(commit_numbers) == fatal_commit:
+            # A test that sees the commit must also see the marker.
+            marker.touch()
+            if kill_point % 2:
+                die(session)
+            event.listen(session, "after_commit", die)
 
-    @event.listens_for(Session, "after_commit")
-    def after_commit(session: Session) -> None:
-        if session.info["has_written"]:
-            pass_point()
+
+def die(session: Session) -> None:
+    os.kill(os.getpid(), signal.SIGKILL)
 
 
 def run_target(target: str, port: int) -> None:
