@@ -14,12 +14,12 @@ import uvloop
 from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import NotFoundError
 from dockyard_cli import PlatformEndpoints, print_stderr
-from dockyard_cli.api_client import ensure_platform
 from dockyard_cli.credentials import with_admin_scheme
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from dockyard_cli.remote_deployment import http_addresses
 from dockyard_cli.system import HOST
+from lab.chosen_platform import open_platform
 from lab.load.closed_loop import (
     ALL_MODES,
     LoadResults,
@@ -203,11 +203,9 @@ def start_runner(
 
 @contextmanager
 def attach_runner(
-    home: Path, coordination: str, *, keep: bool = False
+    home: Path | None, coordination: str, *, keep: bool = False
 ) -> Iterator[Runner[PlatformEndpoints]]:
-    """Use the platform of `--home` or `--target`, without seeding it.
-
-    A local platform that is not running is started, and stops after the block unless `keep` is set.
+    """Use the platform that `open_platform` chooses, without seeding it.
 
     Raises:
         InvalidRequestError: If the platform does not accept orders in the coordination mode.
@@ -216,7 +214,7 @@ def attach_runner(
     if coordination == CoordinationMode.NAIVE:
         options = options.with_settings("order", coordination_modes=ALL_MODES)
 
-    with ensure_platform(home, options, keep=keep) as platform:
+    with open_platform(home, options, keep=keep) as platform:
         runner = Runner(platform)
         host, port = runner.addresses["order"]
         uvloop.run(

@@ -7,8 +7,9 @@ import typer
 import uvloop
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli import HomeOption, JsonOption
+from dockyard_cli import JsonOption
 from dockyard_cli.remote_deployment import audit_database_urls
+from lab.chosen_platform import ExplicitHomeOption
 from lab.load.benchmark import Benchmark, BenchmarkResult, run_benchmark
 from lab.load.concurrency_sweep import ConcurrencySweepResult, run_sweep
 from lab.load.order_generator import OrderSize
@@ -29,7 +30,7 @@ def register(app: typer.Typer) -> None:
 
 def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     typer_context: typer.Context,
-    home: HomeOption,
+    home: ExplicitHomeOption = None,
     coordination: Annotated[
         CoordinationMode, typer.Option(help="Coordination mode; naive is expected to fail.")
     ] = CoordinationMode.ORCHESTRATED,
@@ -72,12 +73,14 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
 ) -> None:
     """Measure order throughput, latency and resource usage.
 
-    Starts the platform if it is not running. Shipping rejects one order in ten, which is then compensated. CPU and
-    database usage are measured only for a local instance. A `--target` file must have the development key, which signs
-    the customers' tokens.
+    Shipping rejects one order in ten, which is then compensated. CPU and database usage are measured only for a local
+    instance. A `--target` file must have the development key, which signs the customers' tokens.
 
-    Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
-    with code 2 unless the order service's setting `COORDINATION_MODES` lists it.
+    Runs on a temporary platform, whose data is deleted if the benchmark passes. With `--home`, it uses that platform,
+    starts it if it is not running, and leaves 1,000 test products and its orders there.
+
+    Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. On a running
+    platform, naive mode exits with code 2 unless the order service's setting `COORDINATION_MODES` lists it.
     """
     _reject_unused_options(typer_context, sweep=sweep)
     reporter = Reporter(as_json, plot, "save_sweep_chart")
@@ -98,8 +101,9 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
                 run_benchmark(benchmark, concurrency, lines, seconds, with_baseline=baseline)
             )
 
-    passed = not (result.violations or result.failed)
-    reporter.finish(result, lambda: render_result(result), passed=passed)
+        # A failure exits inside the block, so that a temporary platform keeps its data and logs.
+        passed = not (result.violations or result.failed)
+        reporter.finish(result, lambda: render_result(result), passed=passed)
 
 
 def _reject_unused_options(typer_context: typer.Context, *, sweep: bool) -> None:

@@ -8,7 +8,9 @@ import uvloop
 from rich.console import Console, Group, RenderableType
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from dockyard_cli import HomeOption, JsonOption, PlainTextLine, PlatformEndpoints, ResponsiveTable
+from dockyard_cli import JsonOption, PlainTextLine, PlatformEndpoints, ResponsiveTable
+from dockyard_cli.local.platform import LocalPlatform
+from lab.chosen_platform import ExplicitHomeOption, address_hints
 from lab.load.crash_recovery_demo import DemoResult, run_demo
 from lab.report import Reporter
 from lab.runner import Runner, attach_runner
@@ -25,7 +27,7 @@ def register(app: typer.Typer) -> None:
 
 
 def demo(
-    home: HomeOption,
+    home: ExplicitHomeOption = None,
     orders: Annotated[
         int, typer.Option(min=1, max=MAX_ORDERS, help="Number of orders to place.")
     ] = 500,
@@ -41,24 +43,33 @@ def demo(
 
     Places TPC-C-style orders and kills the payment and order services while they are in flight. In the two saga
     modes, three more orders wait for 3-D Secure: one is confirmed, one abandoned and one confirmed too late. Then ships
-    some orders and audits all databases. Starts the platform if it is not running. Kills nothing in a `--target`
-    deployment.
+    some orders and audits all databases. Kills nothing in a `--target` deployment.
+
+    Runs on a temporary platform, whose data is deleted if the demo passes. With `--home`, it uses that platform, starts
+    it if it is not running, and leaves 1,000 test products and its orders there.
 
     Exits with code 1 if an order is lost, parked or has an unexpected outcome, or if the audit finds a violation. This
-    is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 unless the
-    order service's setting `COORDINATION_MODES` lists it.
+    is expected in naive mode, which has no saga log and no compensation. On a running platform, naive mode exits with
+    code 2 unless the order service's setting `COORDINATION_MODES` lists it.
     """
     with attach_runner(home, coordination, keep=keep) as runner:
         result = _run_with_progress_bar(runner, orders, coordination)
 
-    summary = _summarise(result, orders)
-    failed = (
-        summary["finished"] != orders
-        or summary["violations"]
-        or summary["parked"]
-        or result.unexpected_outcomes
-    )
-    Reporter(as_json).finish(summary, lambda: _render(result, summary), passed=not failed)
+        summary = _summarise(result, orders)
+        failed = (
+            summary["finished"] != orders
+            or summary["violations"]
+            or summary["parked"]
+            or result.unexpected_outcomes
+        )
+
+        is_data_kept = keep or home is not None or not isinstance(runner.platform, LocalPlatform)
+        verdict = address_hints(_format_verdict(result, is_data_kept=is_data_kept), runner.platform)
+
+        # A failure exits inside the block, so that a temporary platform keeps its data and logs.
+        Reporter(as_json).finish(
+            summary, lambda: _render(result, summary, verdict), passed=not failed
+        )
 
 
 def _run_with_progress_bar(
@@ -109,7 +120,7 @@ def _summarise(result: DemoResult, orders: int) -> dict[str, Any]:
     }
 
 
-def _render(result: DemoResult, summary: dict[str, Any]) -> RenderableType:
+def _render(result: DemoResult, summary: dict[str, Any], verdict: str) -> RenderableType:
     outcomes = ResponsiveTable("outcome", "orders", title="Order outcomes")
     for outcome, count in summary["outcomes"].items():
         outcomes.add_row(outcome, str(count))
@@ -155,7 +166,7 @@ def _render(result: DemoResult, summary: dict[str, Any]) -> RenderableType:
     )
     parts.append(PlainTextLine(f"audited {checked}"))
     verdict_style = "bold red" if result.violations else "bold green"
-    parts.append(PlainTextLine(_format_verdict(result), verdict_style))
+    parts.append(PlainTextLine(verdict, verdict_style))
     return Group(*parts)
 
 
@@ -191,11 +202,13 @@ def _violations_table(result: DemoResult) -> RenderableType:
     return table
 
 
-def _format_verdict(result: DemoResult) -> str:
+def _format_verdict(result: DemoResult, *, is_data_kept: bool) -> str:
     if not result.report.counts:
         return "audit skipped because the target file lists no databases: run `dockyard audit` where they are reachable"
     if not result.violations and not result.report.settled:
-        return "no violations so far, but some work was still in flight: run `dockyard audit` when it has ended"
+        if is_data_kept:
+            return "no violations so far, but some work was still in flight: run `dockyard audit` when it has ended"
+        return "no violations so far, but some work was still in flight: repeat the demo with --keep to audit it later"
     if not result.violations:
         return "no violations: all guarantees hold"
 

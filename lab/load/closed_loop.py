@@ -221,7 +221,7 @@ async def check_coordination_allowed(
         raise InvalidRequestError(
             "this platform rejects naive orders, because they lose money: "
             f"allow them with `dockyard up --set order.coordination_modes={ALL_MODES}`,"
-            " or stop it and start a new one with --home",
+            " or omit --home to use a temporary platform",
             code=MODE_NOT_ALLOWED,
         ) from error
 

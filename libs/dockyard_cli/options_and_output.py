@@ -29,7 +29,8 @@ PIPE_WIDTH = 1_000_000
 TEXT_WIDTH = 80
 
 
-def _parse_home(value: str | Path) -> Path:
+def parse_home(value: str | Path) -> Path:
+    """Convert the value of `--home`. An empty one would mean the current directory, so it is refused."""
     if not str(value):
         raise typer.BadParameter("the path must not be empty")
     return Path(value)
@@ -41,7 +42,7 @@ HomeOption = Annotated[
         "--home",
         "--target",
         envvar="DOCKYARD_HOME",
-        parser=_parse_home,
+        parser=parse_home,
         metavar="<path>",
         default_factory=default_home,
         show_default="~/.local/state/dockyard/SYSTEM, or /var/lib/dockyard/SYSTEM as root",

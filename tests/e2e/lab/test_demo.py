@@ -92,7 +92,7 @@ def test_naive_mode_needs_opt_in_and_violates_invariants(demo_platform: LocalPla
     rejected = demo(demo_platform, CoordinationMode.NAIVE)
     assert (rejected.returncode, rejected.stdout) == (2, "")
     assert (
-        f"dockyard up --set order.coordination_modes={ALL_MODES}"
+        f"dockyard up --set order.coordination_modes={ALL_MODES} --home {demo_platform.home.path}"
         in rejected.stderr.splitlines()[-1]
     )
 

@@ -41,8 +41,9 @@ def make_demo_result(coordination: str, *violations: GuaranteeViolation) -> Demo
 
 def render_demo(result: DemoResult) -> str:
     console = Console(width=200)
+    verdict = demo._format_verdict(result, is_data_kept=True)
     with console.capture() as capture:
-        console.print(demo._render(result, demo._summarise(result, 2)))
+        console.print(demo._render(result, demo._summarise(result, 2), verdict))
     return capture.get()
 
 
