@@ -232,7 +232,7 @@ SLOW_STAGES = (
     Stage(
         "console",
         "The web console in a browser, with screenshots in build/screenshots",
-        f"{PYTEST} tests/console/lab/browser_checks.py",
+        f"{PYTEST} tests/console/lab/browser_checks.py tests/console/graph_checks.py",
         (Requirement("Chromium", f"{PYTHON} -m tests.console.browser"),),
     ),
     Stage(

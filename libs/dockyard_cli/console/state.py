@@ -183,8 +183,8 @@ class SignedInRequest:
     async def load_overview(self) -> dict[str, Any]:
         """Return the values that the macros in `system.html` need: `services` and `graph`."""
         services = await self.console.monitor.services()
-        graph = lay_out(self.console.system, services)
-        return {"services": [node.service for node in graph.nodes], "graph": graph}
+        graph = lay_out(self.console.system, services, has_buttons=bool(self.console.local))
+        return {"services": graph.services, "graph": graph}
 
 
 async def get_console(request: Request) -> Console:

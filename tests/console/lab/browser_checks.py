@@ -28,6 +28,7 @@ from tests.console.browser import (
     place_order,
     signed_in,
 )
+from tests.console.graph_geometry import find_drawing_defects
 from tests.e2e.test_dead_letters import insert_dead_letter
 from tests.support.shop_system import ROOT, SHOP
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
@@ -222,8 +223,7 @@ class TestShop:
     def test_the_graph_shows_event_flows_and_links_to_docs_and_logs(
         self, page: Page, shop: LocalPlatform
     ) -> None:
-        flows = ["order consumes catalogue", "inventory publishes to catalogue"]
-        expect(page.locator("#topic-catalogue title")).to_have_text(flows)
+        expect(page.locator("#topic-catalogue")).to_have_text("inventory → catalogue → order")
         expect(page.get_by_label("API docs of cart")).to_have_attribute(
             "href", f"{shop.urls['cart']}/docs"
         )
@@ -341,6 +341,7 @@ class TestShop:
         check_look(page, "playground-load")
         follow(page, "Overview")
         check_look(page, "overview")
+        assert find_drawing_defects(page) == []
         follow(page, "Playground")
         click(page, "Off")
         expect(page.get_by_role("button", name="Off", exact=True)).to_have_attribute(
@@ -478,6 +479,7 @@ def test_the_same_console_shows_the_travel_example(browser: Browser) -> None:
 
         with signed_in(browser, platform) as page:
             expect(page.locator(".node .name")).to_have_text(["trips", "hotels", "flights"])
+            assert find_drawing_defects(page) == []
             expect(page.locator("header nav a")).to_have_text(
                 ["Overview", "Transactions", "Repair", "Audit"]
             )

@@ -75,7 +75,7 @@ def take_screenshots(page: Page) -> None:
     page.get_by_role("link", name="Overview").click()
     expect(page.locator("#node-payment")).to_contain_text("failed/s")
     expect(page.locator("#node-order.busy")).to_be_visible()
-    save(page, "console-overview", 820)
+    save(page, "console-overview", 960)
     page.get_by_role("button", name="Resume payment").click()
     expect(page.get_by_text("All services are healthy")).to_be_visible()
 

@@ -1,20 +1,38 @@
-"""The layout of the console's service graph."""
+"""The layers of the console's service graph. tests/console/graph_checks.py measures the drawing in a browser."""
 
-from itertools import combinations
-from types import SimpleNamespace
-from typing import Any
+import pytest
 
 from dockyard_cli.console.graph import lay_out
+from dockyard_cli.console.layers import Call, arrange, count_crossings
+from dockyard_cli.console.monitor import ServiceHealth
+from tests.console.call_graphs import SHAPES
 from tests.support.shop_system import SHOP
 
 
-def test_calls_that_touch_have_different_lanes() -> None:
-    services: dict[str, Any] = {
-        name: SimpleNamespace(name=name, publishes=(), consumes=()) for name in SHOP.services
-    }
-    edges = lay_out(SHOP, services).edges
-    lines = [(edge.lane, *sorted((edge.caller.x, edge.callee.x))) for edge in edges]
-    assert len(lines) > 5
-    assert [
-        (a, b) for a, b in combinations(sorted(lines), 2) if a[0] == b[0] and b[1] <= a[2]
-    ] == []
+def test_callers_are_on_the_left_and_only_the_webhook_points_back() -> None:
+    services = {name: ServiceHealth(name, []) for name in SHOP.services}
+
+    (drawing,) = lay_out(SHOP, services, has_buttons=True).drawings
+
+    columns = [[node.service.name for node in column] for column in drawing.columns]
+    assert columns == [["cart"], ["order"], ["inventory", "payment", "shipping"], ["psp"]]
+    assert [edge.caller.name for edge in drawing.edges if edge.points_left] == ["psp"]
+
+
+def test_a_service_whose_peers_are_not_running_is_drawn_without_calls() -> None:
+    services = {"order": ServiceHealth("order", [])}
+
+    graph = lay_out(SHOP, services, has_buttons=True)
+
+    assert (graph.drawings, graph.unconnected) == ([], [services["order"]])
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_no_two_calls_cross(shape: str) -> None:
+    peers = SHAPES[shape]
+    calls = tuple(Call(name, peer) for name in peers for peer in peers[name].split())
+
+    arrangements = arrange(tuple(peers), calls)
+
+    assert sum(len(arrangement.routes) for arrangement in arrangements) == len(calls)
+    assert sum(map(count_crossings, arrangements)) == 0
