@@ -1,15 +1,18 @@
 """The contract of a choreographed saga: its steps, their events, and the events to which each step reacts."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import make_dataclass
 from types import NoneType
-from typing import Any
+from typing import Any, TypeAlias
 
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
 
 FAILURE_FIELDS = ("code", "message")
+
+# For each event to which a step reacts, the events that it may then publish. An event is a type, or the name of one.
+ReactionTable: TypeAlias = Mapping[type[Any] | str, Collection[type[Any] | str]]
 
 
 class ChoreographyStep:
@@ -146,6 +149,61 @@ class Choreography:
         topic = Topic(self.name, events=events, publishers=publishers, subscribers=list(publishers))
         topic.is_choreographed = True
         return topic
+
+
+def list_reactions(choreography: Choreography, step: ChoreographyStep) -> ReactionTable:
+    """Return each event to which a step reacts, with the events that the step may then publish."""
+    outcomes = [event for event in (step.completed, step.rejected, step.pending) if event]
+
+    reactions: dict[type[Any] | str, list[type[Any]]] = {
+        choreography.action_trigger(step): outcomes
+    }
+    for trigger in choreography.compensation_triggers(step):
+        reactions[trigger] = [step.compensated]
+    return reactions
+
+
+def check_reactions(
+    choreography: Choreography, step: ChoreographyStep, reactions: ReactionTable
+) -> None:
+    """Raise `ValueError` unless a participant has named exactly the events that the choreography gives its step."""
+    expected = _to_names(choreography, list_reactions(choreography, step))
+    if _to_names(choreography, reactions) == expected:
+        return
+
+    rows = [f"{trigger}: [{', '.join(events)}]" for trigger, events in expected.items()]
+    raise ValueError(
+        f"the reactions of {step.action.name} do not match the choreography {choreography.name}:"
+        f" pass `reactions={{{', '.join(rows)}}}`, with a generated event's name in quotes"
+    )
+
+
+def _to_names(choreography: Choreography, reactions: ReactionTable) -> dict[str, list[str]]:
+    names = {}
+    for trigger, events in reactions.items():
+        if isinstance(events, type | str):
+            raise TypeError(f"each value of `reactions` must be a list of events, not {events!r}")
+
+        published = [_to_name(choreography, event) for event in events]
+        names[_to_name(choreography, trigger)] = sorted(published)
+    return names
+
+
+def _to_name(choreography: Choreography, event: type[Any] | str) -> str:
+    """Return an event's name. Refuse another type of the same name, such as an aggregate's event."""
+    if isinstance(event, str):
+        return event
+
+    known = [choreography.started, choreography.aborted]
+    for step in choreography.steps:
+        known += step.events
+
+    if event not in known:
+        raise ValueError(
+            f"{event!r} is not an event of the choreography {choreography.name}:"
+            " use the types that its declaration uses"
+        )
+    return event.__name__
 
 
 def _create_event_type(name: str, suffix: str, fields: Sequence[str] = FAILURE_FIELDS) -> type[Any]:

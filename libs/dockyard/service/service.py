@@ -22,7 +22,7 @@ from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard.admin.types import DistributedTransactionSource
-from dockyard.choreography.declarations import Choreography
+from dockyard.choreography.declarations import Choreography, check_reactions
 from dockyard.choreography.reactions import Reaction
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.clock import Clock, SystemClock
@@ -664,6 +664,7 @@ class Service(Generic[S]):
         choreography: Choreography,
         action: Action[RequestT, ResultT],
         *,
+        reactions: Mapping[type[Any] | str, Collection[type[Any] | str]],
         request: Callable[[Any], RequestT] | None = None,
         completed: Callable[[Transaction, Any, ResultT], object] | None = None,
         pending: Callable[[Transaction, Any, PendingError], object] | None = None,
@@ -676,6 +677,9 @@ class Service(Generic[S]):
         Args:
             choreography: The contract that the services share.
             action: The action of this service's step.
+            reactions: Each event to which the step reacts, with the events that it may then publish. Write a generated
+                event as its name, such as `"BookSeatRejected"`. The table must match the choreography, so a service
+                cannot come to depend on other events than its code shows.
             request: Converts the triggering event to the action's request, if their types differ. If it raises, the
                 step is rejected, as in a saga.
             completed: Builds the step's `completed` event from the transaction, the triggering event and the action's
@@ -684,6 +688,8 @@ class Service(Generic[S]):
 
         Raises:
             ValueError: If the action is not a step of this service, has joined already, or needs one of the functions.
+                Also if `reactions` does not match the choreography. The message then has the correct table.
+            TypeError: If a value of `reactions` is a single event instead of a list.
         """
         step = next((step for step in choreography.steps if step.action is action), None)
         if step is None or action.participant != self.name:
@@ -691,6 +697,7 @@ class Service(Generic[S]):
                 f"{action} is not a step of {self.name} in the choreography {choreography.name}"
             )
 
+        check_reactions(choreography, step, reactions)
         reaction = Reaction(choreography, step, request, completed, pending)
         self.registry.add_reaction(reaction)
 

@@ -1,6 +1,7 @@
 """The order service's part in the choreographed checkout: it follows the events, and decides the order.
 
-`modes.start_checkout` publishes the first event. See docs/explanation/coordination.md.
+It calls no participant. `modes.start_checkout` publishes the first event, and each participant's `choreography.py` has
+its reactions. See docs/patterns/choreography.md.
 """
 
 from datetime import datetime
@@ -11,7 +12,7 @@ from dockyard.http import document_error
 from dockyard.saga import Failure
 from order.domain import Order
 from order.service import orders, service
-from shop.choreography import CHOREOGRAPHED_CHECKOUT, PaymentPending
+from shop.choreography import CHOREOGRAPHED_CHECKOUT, PaymentPending, ShipmentBooked
 from shop.coordination_modes import CoordinationMode
 
 # The first of these fields that an event has becomes the detail of its log entry.
@@ -29,24 +30,27 @@ def _describe(event: object) -> Any:
     return ""
 
 
+# The tracker publishes `CheckoutAborted` if no event of a checkout arrives within the timeout, by default 30 seconds.
 checkouts = service.track(
     CHOREOGRAPHED_CHECKOUT,
     kind=CoordinationMode.CHOREOGRAPHED.value,
     timeout_seconds=lambda: service.settings.choreography_deadline_seconds,
     timeout_code="checkout-timed-out",
     describe=_describe,
+    # For speed, the events that arrive together share a database transaction.
     group_commit=True,
 )
 
 
 @checkouts.on_success
-async def confirm_order(tx: Transaction, event: object) -> None:
+async def confirm_order(tx: Transaction, event: ShipmentBooked) -> None:
     order = await tx.load(Order, tx.id)
     order.confirm(tx.now)
 
 
 @checkouts.on_failure
 async def close_order(tx: Transaction, failure: Failure) -> None:
+    """End the order on `StockRejected` or `StockReturned`, when no step is left to compensate."""
     order = await tx.load(Order, tx.id)
     order.close_unconfirmed(failure.code, failure.message, tx.now)
 
@@ -72,4 +76,5 @@ async def ask_customer(tx: Transaction, event: PaymentPending) -> datetime:
     return event.expires_at
 
 
+# For speed, one query loads the orders of the events that share a transaction.
 checkouts.prefetch(orders.prefetch)

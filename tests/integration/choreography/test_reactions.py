@@ -32,6 +32,7 @@ from dockyard.participant.action_handler import ActionHandler
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry.tracing import parse_trace_id
 from tests.conftest import DatabaseFactory
+from tests.support.choreographies import join_step
 from tests.support.event_delivery import deliver, read_outbox
 from tests.support.running_service import COUNT_LOCK_WAITERS, rows
 from tests.support.timeouts import with_test_timeouts
@@ -67,7 +68,7 @@ TRIPS = TRIP.topic
 
 
 def join(service: Service) -> None:
-    service.join(TRIP, RESERVE_ROOM, request=lambda event: RoomRequest(rooms=event.rooms))
+    join_step(service, TRIP, RESERVE_ROOM, request=lambda event: RoomRequest(rooms=event.rooms))
 
 
 async def list_outcomes(service: Service) -> list[str]:
@@ -331,7 +332,7 @@ async def test_a_bug_in_the_request_function_rejects_the_step(
 ) -> None:
     service = Service[ServiceSettings]("hotels")
     service.action(RESERVE_ROOM)(never_called).compensate(never_undone)
-    service.join(TRIP, RESERVE_ROOM, request=build_request)
+    join_step(service, TRIP, RESERVE_ROOM, request=build_request)
 
     async with service.running(settings, background_tasks=False):
         await deliver(service, TRIPS, ("a", TripRequested()))

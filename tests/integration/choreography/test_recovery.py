@@ -12,6 +12,7 @@ from dockyard import Action, ConflictError, NotFoundError, Service, Transaction,
 from dockyard.choreography import Choreography
 from dockyard.saga import Failure
 from tests.conftest import DatabaseFactory
+from tests.support.choreographies import join_step
 from tests.support.running_service import RunningService, run_service
 from tests.support.server_processes import NAMESPACE
 from tests.support.tokens import PEER_SECRET
@@ -82,7 +83,7 @@ class Chain:
 
     def _implement(self, choreography: Choreography, action: Action[Any, Any]) -> None:
         service = self.services[action.participant]
-        service.join(choreography, action)
+        join_step(service, choreography, action)
 
         @service.action(action)
         async def do(tx: Transaction, request: Any) -> Any:

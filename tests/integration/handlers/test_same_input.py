@@ -34,6 +34,7 @@ from dockyard.saga import PendingStep
 from dockyard.testing import simulate
 from tests.conftest import DatabaseFactory
 from tests.integration.handlers.test_lost_updates import SEED_SQL, Wallet
+from tests.support.choreographies import join_step
 from tests.support.event_delivery import deliver, read_outbox
 from tests.support.running_service import describe, run_service, together
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
@@ -317,7 +318,8 @@ async def test_each_function_of_a_choreography_gets_its_own_event(url: str) -> N
     async def finish(tx: Transaction, receipt: Receipt) -> None:
         changes.make("finish", receipt)
 
-    service.join(
+    join_step(
+        service,
         flow,
         STORE,
         request=lambda upload: Upload([changes.make("request", upload)]),

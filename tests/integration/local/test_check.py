@@ -129,7 +129,8 @@ service.http_client("mail")
 
 @service.action(VISA)
 async def visa(tx, request): ...
-service.join(VISAS, VISA)
+reactions = {"Trip": ["VisaCompleted", "VisaRejected"], "VisasAborted": ["VisaCompensated"]}
+service.join(VISAS, VISA, reactions=reactions)
 
 forget = Saga("forget", input=ErasureRequest)
 forget.step(erase_action("hotels"), lambda run: run.input, pivot=True)
