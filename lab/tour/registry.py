@@ -85,7 +85,7 @@ _STOPS = (
             transaction_scenarios.idempotency,
             "With the same key, a retry gets the stored result and has no second effect.",
         ),
-        code=["libs/dockyard/idempotency/barrier.py", "services/order/write/commands.py"],
+        code=["libs/dockyard/idempotency/barrier.py", "services/order/write/idempotency.py"],
         page="patterns/idempotency.md",
     ),
     Stop(
@@ -103,7 +103,11 @@ _STOPS = (
             "The event commits with the change, so an outage of the broker only delays it.",
             control_platform=CONTROL,
         ),
-        code=["libs/dockyard/messaging/outbox.py", "libs/dockyard/messaging/relay.py"],
+        code=[
+            "services/order/write/publishing.py",
+            "libs/dockyard/messaging/outbox.py",
+            "libs/dockyard/messaging/relay.py",
+        ],
         page="patterns/outbox.md",
     ),
     Stop(
@@ -153,7 +157,11 @@ _STOPS = (
         experiment=Scenario(
             overload_scenarios.retry, "Growing delays outlast a failure with few requests."
         ),
-        code=["libs/dockyard/resilience/retry.py", "libs/dockyard/jobs/retry_rule.py"],
+        code=[
+            "services/payment/provider_client.py",
+            "libs/dockyard/resilience/retry.py",
+            "libs/dockyard/jobs/retry_rule.py",
+        ],
         page="patterns/retry.md",
     ),
     Stop(
@@ -172,6 +180,7 @@ _STOPS = (
             control_platform=CONTROL,
         ),
         code=[
+            "services/payment/provider_client.py",
             "libs/dockyard/resilience/circuit_breaker.py",
             "libs/dockyard/resilience/call_policy.py",
         ],
@@ -228,7 +237,11 @@ _STOPS = (
             "The trace context travels with every call and row, so one trace shows the whole order.",
             control_platform=NO_PROPAGATION,
         ),
-        code=["libs/dockyard/telemetry/tracing.py", "libs/dockyard/saga/steps/tracing.py"],
+        code=[
+            "services/payment/tracing.py",
+            "libs/dockyard/telemetry/tracing.py",
+            "libs/dockyard/saga/steps/tracing.py",
+        ],
         page="patterns/tracing.md",
     ),
     Stop(
@@ -279,7 +292,7 @@ _STOPS = (
         code=[
             "services/payment/three_d_secure.py",
             "services/payment/webhooks.py",
-            "services/order/checkout/orchestrated.py",
+            "services/order/checkout/three_d_secure.py",
         ],
         page="explanation/coordination.md#3-d-secure",
     ),

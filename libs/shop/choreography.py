@@ -1,6 +1,7 @@
 """The contract of the choreographed checkout: its steps, and the events with which each step reports its outcome.
 
-The key of each event is the order's id. See docs/explanation/coordination.md.
+Each participant's `choreography.py` names the events to which it reacts. The key of each event is the order's id. See
+docs/explanation/coordination.md.
 """
 
 from datetime import datetime
@@ -19,7 +20,11 @@ class ForwardEvent(msgspec.Struct, frozen=True):
 
 
 class OrderPlaced(ForwardEvent, frozen=True):
-    """The order service has stored an order."""
+    """The order service has stored an order, whose choreographed checkout now starts.
+
+    This is neither the stored event `order.domain.OrderPlaced`, nor `events_pb2.OrderPlaced`, which announces the
+    orders of every mode on the topic `orders`.
+    """
 
 
 class StockDeducted(ForwardEvent, frozen=True):

@@ -1,12 +1,29 @@
-"""The inventory service's step of a checkout: the deduction and its compensation, and then try, confirm and cancel."""
+"""Try-confirm-cancel (TCC), and a saga's step: the two ways in which inventory takes part in a checkout.
+
+A saga sells the units at once, and restocks them if a later step fails. TCC only holds them until the order is
+decided, so a failed order never counts as sold. Each handler moves units between a product's counters:
+
+    TCC    try           hold_stock           on hand  -> reserved   rejects the order if there are too few
+           confirm       sell_held_stock      reserved -> sold       if every participant's try has succeeded
+           cancel        release_held_stock   reserved -> on hand    otherwise
+    Saga   action        deduct_stock         on hand  -> sold       rejects the order if there are too few
+           compensation  restock              sold     -> on hand    if a later step fails, or the order is cancelled
+
+The order service calls the handlers over gRPC. In TCC (`order/checkout/tcc.py`), it sends the tries to inventory,
+payment and shipping at once, logs its decision, and then repeats each confirm or cancel until it succeeds.
+
+Each handler runs in a database transaction, `tx`, and takes effect at most once for an order, whose id is `tx.id`. A
+cancel or compensation that arrives first does nothing, and blocks the late try or action.
+"""
 
 from collections.abc import Collection, Sequence
 
 from sqlalchemy import select
 
-from dockyard import ActionLabels, InvalidRequestError, Transaction
+from dockyard import InvalidRequestError, Transaction
 from inventory import domain
 from inventory.domain import Stock
+from inventory.labels import LABELS
 from inventory.models import Deduction, Product
 from inventory.service import service
 from shop.actions import DEDUCT_STOCK
@@ -14,17 +31,10 @@ from shop.expired_keys import refuse_expired_key
 from shop.inventory.v1.inventory_pb2 import DeductStock, StockDeducted
 from shop.kernel.v1.kernel_pb2 import Line
 
-LABELS = ActionLabels(
-    done="stock deducted",
-    compensated="stock returned",
-    held="stock held",
-    prepared="deduction prepared",
-    confirmed="deduction confirmed",
-    cancelled="stock hold cancelled",
-)
+# The saga's action and its compensation.
 
 
-# Many orders want the same products, so they share transactions instead of waiting for each other's locks.
+# For speed, the orders that arrive together share a transaction, and so do not wait for each other's locks.
 @service.action(DEDUCT_STOCK, labels=LABELS, group_commit=True)
 async def deduct_stock(tx: Transaction, request: DeductStock) -> StockDeducted:
     return await _add_deduction(tx, request.lines, domain.DEDUCT, "deducted")
@@ -32,35 +42,13 @@ async def deduct_stock(tx: Transaction, request: DeductStock) -> StockDeducted:
 
 @deduct_stock.compensate
 async def restock(tx: Transaction, deducted: StockDeducted) -> None:
+    """Return the stock. This runs only if `deduct_stock` has committed, and receives its stored result."""
     await _change_deduction(tx, deducted.lines, domain.RESTOCK, "restocked")
-
-
-@deduct_stock.try_
-async def hold_stock(tx: Transaction, request: DeductStock) -> StockDeducted:
-    return await _add_deduction(tx, request.lines, domain.HOLD, "held")
-
-
-@deduct_stock.confirm
-async def sell_held_stock(tx: Transaction, held: StockDeducted) -> None:
-    await _change_deduction(tx, held.lines, domain.SELL, "deducted")
-
-
-@deduct_stock.cancel
-async def release_held_stock(tx: Transaction, held: StockDeducted) -> None:
-    await _change_deduction(tx, held.lines, domain.RELEASE, "restocked")
-
-
-@deduct_stock.prefetch
-async def lock_requested_products(
-    tx: Transaction, requests: Sequence[DeductStock]
-) -> Sequence[Product]:
-    skus = {line.sku for request in requests for line in request.lines}
-    return await _lock_products(tx, skus)
 
 
 @deduct_stock.find
 async def find_deduction(tx: Transaction) -> StockDeducted | None:
-    """Return what a distributed transaction has deducted and not returned, after its idempotency record is purged."""
+    """Rebuild the result for `restock` if an order is cancelled after 90 days, when the stored result is gone."""
     query = select(Deduction.lines).filter_by(transaction_id=tx.id, status="deducted")
     lines = await tx.session.scalar(query.with_for_update())
     if lines is None or tx.step != DEDUCT_STOCK.name:
@@ -69,7 +57,35 @@ async def find_deduction(tx: Transaction) -> StockDeducted | None:
     return StockDeducted(lines=[Line(**line) for line in lines])
 
 
-async def _lock_products(tx: Transaction, skus: Collection[str]) -> Sequence[Product]:
+# The same step as TCC. These three run instead of `deduct_stock`.
+
+
+@deduct_stock.try_
+async def hold_stock(tx: Transaction, request: DeductStock) -> StockDeducted:
+    """Reserve the units. Every check happens here, because confirm and cancel must not reject."""
+    return await _add_deduction(tx, request.lines, domain.HOLD, "held")
+
+
+@deduct_stock.confirm
+async def sell_held_stock(tx: Transaction, held: StockDeducted) -> None:
+    """Sell the reserved units. No other order can have taken them."""
+    await _change_deduction(tx, held.lines, domain.SELL, "deducted")
+
+
+@deduct_stock.cancel
+async def release_held_stock(tx: Transaction, held: StockDeducted) -> None:
+    """Put the reserved units back on sale.
+
+    A hold never expires by itself, because its confirm may be on its way. After a minute, the inventory service asks
+    the order service whether to confirm or cancel it.
+    """
+    await _change_deduction(tx, held.lines, domain.RELEASE, "restocked")
+
+
+# The reads and writes that the handlers share.
+
+
+async def lock_products(tx: Transaction, skus: Collection[str]) -> Sequence[Product]:
     # Locking in SKU order prevents deadlocks.
     query = select(Product).where(Product.sku.in_(skus)).order_by(Product.sku).with_for_update()
     products = await tx.session.scalars(query)
@@ -99,7 +115,7 @@ async def _add_deduction(
 async def _change_deduction(
     tx: Transaction, lines: Sequence[Line], movement: Stock, status: str
 ) -> None:
-    products = await _lock_products(tx, [line.sku for line in lines])
+    products = await lock_products(tx, [line.sku for line in lines])
     deduction = await tx.session.get_one(Deduction, tx.id)
     deduction.status = status
     _move_stock(products, lines, movement)

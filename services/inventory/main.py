@@ -1,6 +1,7 @@
 """The entry point of the inventory service: products, their prices and their stock."""
 
-import inventory.choreography  # noqa: F401  (imported to register)
+import inventory.choreography
+import inventory.tuning  # noqa: F401  (imported to register)
 from inventory import api
 from inventory.grpc import InventoryServicer
 from inventory.service import service

@@ -1,10 +1,18 @@
-"""The event-sourced order aggregate: its events, its state and the rules for changing it. It does no I/O.
+"""Event sourcing: an order is stored as the events that have happened to it, and its state is derived from them.
 
-pending ──confirm──▶ confirmed ──ship──▶ shipped
-   ├──reject──▶ rejected(reason)  │
-   └──cancel──▶ cancelled ◀───────┘
+    pending ──confirm──▶ confirmed ──ship──▶ shipped
+       ├──reject──▶ rejected(reason)  │
+       └──cancel──▶ cancelled ◀───────┘
 
-See event sourcing in docs/patterns/event-sourcing.md.
+A handler changes an order in three steps:
+
+1. `await tx.load(Order, order_id)` reads the order's events, and rebuilds its state by passing each to `apply`.
+2. A method such as `order.confirm(tx.now)` checks the rules, and calls `record` with a new event, which applies it too.
+3. The commit appends that event to the table `dockyard.events`, as the order's next version. If another transaction
+   has appended first, the handler runs again on the new state.
+
+The events are the order's history: applying only the first few gives an earlier state. This file has the events, then
+the aggregate `Order`, and does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,14 +39,6 @@ TOTAL_TOO_LARGE = "total-too-large"
 CANCEL_REQUESTED = "cancel-requested"
 
 
-class OrderStatus(StrEnum):
-    PENDING = "pending"
-    CONFIRMED = "confirmed"
-    SHIPPED = "shipped"
-    REJECTED = "rejected"
-    CANCELLED = "cancelled"
-
-
 class PricedLine(msgspec.Struct, frozen=True):
     """An order line with the unit price at the time of ordering, which is None for an unknown product."""
 
@@ -47,38 +47,15 @@ class PricedLine(msgspec.Struct, frozen=True):
     unit_price: Money | None
 
 
-class PaymentConfirmation(msgspec.Struct, frozen=True):
-    """The page on which the customer must confirm an order's payment (3-D Secure), and until when."""
-
-    url: str
-    expires_at: datetime
-
-
-class OrderRequest(msgspec.Struct, frozen=True):
-    """What a customer asks for when placing an order.
-
-    Raises:
-        InvalidRequestError: If the lines, identifiers or coordination mode are invalid.
-    """
-
-    customer_id: str
-    lines: tuple[OrderLine, ...]
-    ship_to: Address
-    coordination: str
-
-    def __post_init__(self) -> None:
-        CUSTOMER_ID.check("customer_id", self.customer_id)
-        check_lines(self.lines, MAX_LINES, MAX_QUANTITY)
-
-        if self.coordination not in COORDINATIONS:
-            choices = ", ".join(COORDINATIONS)
-            raise invalid_field_error(
-                "coordination", f"must be one of {choices}, not {self.coordination!r}"
-            )
-
-
+# `@event` gives the name under which an event is stored, so that the class can be renamed.
 @event("OrderPlaced")
 class OrderPlaced(msgspec.Struct, frozen=True):
+    """The first stored event of an order. The events in this file are the order's history, and not messages.
+
+    Two messages have the same name: `events_pb2.OrderPlaced` announces the order on the topic `orders`, and
+    `shop.choreography.OrderPlaced` starts a choreographed checkout.
+    """
+
     order_id: str
     customer_id: str
     lines: tuple[PricedLine, ...]
@@ -127,6 +104,7 @@ def _split_reason(data: dict[str, Any]) -> dict[str, Any]:
     return {"code": data["reason"], "message": "", "at": data["at"]}
 
 
+# A stored event is never migrated. An upcaster converts its old version each time that it is loaded.
 @event("CancelRejected", version=2, upcasters={1: _split_reason})
 class CancelRejected(msgspec.Struct, frozen=True):
     code: str
@@ -158,6 +136,22 @@ OrderEvent = (
     | OrderShipped
 )
 
+
+class OrderStatus(StrEnum):
+    PENDING = "pending"
+    CONFIRMED = "confirmed"
+    SHIPPED = "shipped"
+    REJECTED = "rejected"
+    CANCELLED = "cancelled"
+
+
+class PaymentConfirmation(msgspec.Struct, frozen=True):
+    """The page on which the customer must confirm an order's payment (3-D Secure), and until when."""
+
+    url: str
+    expires_at: datetime
+
+
 # The events that may follow each status. Any other is a bug.
 ALLOWED_EVENTS: Mapping[OrderStatus, tuple[type[OrderEvent], ...]] = {
     OrderStatus.PENDING: (
@@ -183,7 +177,7 @@ STATUS_AFTER: Mapping[type[OrderEvent], OrderStatus] = {
 }
 
 
-# A shipped order has three events, so only an order with 3-D Secure, a cancellation or an abort can get a snapshot.
+# For speed, the state is saved as a snapshot after every four events. Loading then applies only the later events.
 class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
     """An order. Each method that changes it records at most one event, and none if it is called a second time.
 
@@ -210,9 +204,39 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
     payment_confirmation: PaymentConfirmation | None = None
     has_waited: bool = False
 
+    def apply(self, event: OrderEvent) -> None:
+        """Change the state for a new or stored event. No other method changes it, so a replay gives the same state."""
+        allowed = ALLOWED_EVENTS[self.status] if self.version else (OrderPlaced,)
+        assert isinstance(event, allowed), (
+            f"{type(event).__name__} cannot follow {self.status} in {self.id}"
+        )
+
+        self.status = STATUS_AFTER.get(type(event), self.status)
+        self.updated_at = event.at
+        self.payment_confirmation = get_payment_confirmation(event)
+
+        match event:
+            case OrderPlaced():
+                self.customer_id = event.customer_id
+                self.coordination = event.coordination
+                self.placed_at = event.at
+                self.lines = event.lines
+                self.total = event.total
+                self.ship_to = event.ship_to
+            case PaymentConfirmationRequested():
+                self.has_waited = True
+            case OrderRejected() | OrderCancelled():
+                self.reason = event.reason
+            case CancelRequested():
+                self.cancel_requested = event.reason
+            case CheckoutAborted():
+                self.abort_code = event.code
+            case CancelRejected():
+                self.cancel_requested = ""
+
     @classmethod
     def place(
-        cls, order_id: str, request: OrderRequest, prices: Mapping[str, Money], at: datetime
+        cls, order_id: str, request: "OrderRequest", prices: Mapping[str, Money], at: datetime
     ) -> "Order":
         """Create an order at the given prices by SKU. It is rejected at once if it cannot be priced."""
         lines = tuple(
@@ -241,33 +265,6 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
         if rejection:
             order.record(OrderRejected(*rejection, at))
         return order
-
-    @property
-    def order_id(self) -> str:
-        """The id, under the name that the APIs and messages use."""
-        return self.id
-
-    @property
-    def is_decided(self) -> bool:
-        """True if the order's checkout has finished, so that the order is no longer pending."""
-        return self.status is not OrderStatus.PENDING
-
-    @property
-    def is_in_progress(self) -> bool:
-        """True if the shop works on the order: it is neither decided nor waiting for its customer."""
-        return not self.is_decided and self.payment_confirmation is None
-
-    @property
-    def is_fulfilled(self) -> bool:
-        """True if the order is confirmed or shipped."""
-        return self.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}
-
-    @property
-    def is_finished(self) -> bool:
-        """True if no event can follow. A shipped order may still have to reject a request to cancel it."""
-        if self.status is OrderStatus.SHIPPED:
-            return not self.cancel_requested
-        return self.status in {OrderStatus.REJECTED, OrderStatus.CANCELLED}
 
     def request_payment_confirmation(self, url: str, expires_at: datetime, at: datetime) -> None:
         """Ask the customer to confirm the payment, unless the checkout has ended or is being compensated."""
@@ -359,34 +356,55 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
         if self.status is OrderStatus.CONFIRMED:
             self.record(OrderShipped(shipment_id, at))
 
-    def apply(self, event: OrderEvent) -> None:
-        allowed = ALLOWED_EVENTS[self.status] if self.version else (OrderPlaced,)
-        assert isinstance(event, allowed), (
-            f"{type(event).__name__} cannot follow {self.status} in {self.id}"
-        )
+    @property
+    def order_id(self) -> str:
+        """The id, under the name that the APIs and messages use."""
+        return self.id
 
-        self.status = STATUS_AFTER.get(type(event), self.status)
-        self.updated_at = event.at
-        self.payment_confirmation = get_payment_confirmation(event)
+    @property
+    def is_decided(self) -> bool:
+        """True if the order's checkout has finished, so that the order is no longer pending."""
+        return self.status is not OrderStatus.PENDING
 
-        match event:
-            case OrderPlaced():
-                self.customer_id = event.customer_id
-                self.coordination = event.coordination
-                self.placed_at = event.at
-                self.lines = event.lines
-                self.total = event.total
-                self.ship_to = event.ship_to
-            case PaymentConfirmationRequested():
-                self.has_waited = True
-            case OrderRejected() | OrderCancelled():
-                self.reason = event.reason
-            case CancelRequested():
-                self.cancel_requested = event.reason
-            case CheckoutAborted():
-                self.abort_code = event.code
-            case CancelRejected():
-                self.cancel_requested = ""
+    @property
+    def is_in_progress(self) -> bool:
+        """True if the shop works on the order: it is neither decided nor waiting for its customer."""
+        return not self.is_decided and self.payment_confirmation is None
+
+    @property
+    def is_fulfilled(self) -> bool:
+        """True if the order is confirmed or shipped."""
+        return self.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}
+
+    @property
+    def is_finished(self) -> bool:
+        """True if no event can follow. A shipped order may still have to reject a request to cancel it."""
+        if self.status is OrderStatus.SHIPPED:
+            return not self.cancel_requested
+        return self.status in {OrderStatus.REJECTED, OrderStatus.CANCELLED}
+
+
+class OrderRequest(msgspec.Struct, frozen=True):
+    """A customer's request to place an order.
+
+    Raises:
+        InvalidRequestError: If the lines, identifiers or coordination mode are invalid.
+    """
+
+    customer_id: str
+    lines: tuple[OrderLine, ...]
+    ship_to: Address
+    coordination: str
+
+    def __post_init__(self) -> None:
+        CUSTOMER_ID.check("customer_id", self.customer_id)
+        check_lines(self.lines, MAX_LINES, MAX_QUANTITY)
+
+        if self.coordination not in COORDINATIONS:
+            choices = ", ".join(COORDINATIONS)
+            raise invalid_field_error(
+                "coordination", f"must be one of {choices}, not {self.coordination!r}"
+            )
 
 
 def get_payment_confirmation(latest: OrderEvent) -> PaymentConfirmation | None:

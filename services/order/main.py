@@ -4,7 +4,7 @@ from order.api import rest
 from order.api.grpc import ErasureServicer, OrderServicer, ProductServicer
 from order.checkout import completeness  # noqa: F401  (imported to register)
 from order.service import service
-from order.write import publishing  # noqa: F401  (imported to register)
+from order.write import metrics, publishing, tuning  # noqa: F401  (imported to register)
 from shop.order.v1.erasure_pb2_grpc import add_ErasureServiceServicer_to_server
 from shop.order.v1.order_pb2_grpc import add_OrderServiceServicer_to_server
 from shop.order.v1.products_pb2_grpc import add_ProductServiceServicer_to_server

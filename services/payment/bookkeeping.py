@@ -1,9 +1,6 @@
 """The hooks that update a payment's status and the ledger, in a transaction before and after each provider call."""
 
 import json
-from collections.abc import Sequence
-
-from sqlalchemy import select
 
 from dockyard import ExecutionMode, PendingError, RejectedError, Transaction
 from dockyard.grpc import to_message
@@ -91,19 +88,6 @@ async def start_refund(tx: Transaction, _: Charged) -> None:
 @refund.after
 async def record_refund(tx: Transaction, _: Charged) -> None:
     await _set_status(tx, PaymentStatus.REFUNDED)
-
-
-@charge.prefetch
-async def load_payments(tx: Transaction, steps: Sequence[tuple[str, str]]) -> Sequence[Payment]:
-    payment_ids = [derive_payment_id(transaction_id, step) for transaction_id, step in steps]
-    query = (
-        select(Payment)
-        .where(Payment.payment_id.in_(payment_ids))
-        .order_by(Payment.payment_id)
-        .with_for_update()
-    )
-    payments = await tx.session.scalars(query)
-    return payments.all()
 
 
 @charge.find

@@ -4,36 +4,29 @@ Each function calls the payment provider, outside any transaction. `bookkeeping`
 """
 
 import math
-from contextlib import AbstractContextManager
 from datetime import timedelta
 
-from opentelemetry.trace import Span
-
-from dockyard import ActionLabels, ExternalCall, PendingError, RejectedError
+from dockyard import ExternalCall, PendingError, RejectedError
 from dockyard.participant import ManualActionRequiredError
-from dockyard.telemetry import child_span
 from payment.domain import derive_payment_id
+from payment.labels import LABELS
 from payment.provider import ConfirmationRequiredError
 from payment.service import card_decryptor, provider, service
-from shop import span_attributes
+from payment.tracing import provider_span
 from shop.actions import CHARGE, CONFIRMATION_URL
 from shop.envelope_encryption import DecryptionError, is_encrypted
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 
-LABELS = ActionLabels(
-    done="card charged",
-    compensated="charge refunded",
-    held="card authorised",
-    prepared="card authorised",
-    confirmed="charge captured",
-    cancelled="authorisation voided",
-    while_held="funds held on the card",
-    while_prepared="funds held on the card",
-)
-
 
 @service.external_action(
-    CHARGE, labels=LABELS, group_commit=True, concurrent_attempts=True, service_clients_only=True
+    CHARGE,
+    labels=LABELS,
+    # For speed, the bookkeeping of the charges that arrive together shares a transaction.
+    group_commit=True,
+    # The provider recognises a key that is still in progress, so a retry after a crash need not wait.
+    concurrent_attempts=True,
+    # Every call goes through the service's HTTP client, so an abort can drop a charge that was never sent.
+    service_clients_only=True,
 )
 async def charge(call: ExternalCall, request: ChargeCard) -> Charged:
     with provider_span("charge", call):
@@ -126,9 +119,3 @@ def _decrypt_card(call: ExternalCall, card: str) -> str:
         raise error_class(
             f"cannot decrypt the card token: {error}", code="card-decryption-failed"
         ) from error
-
-
-def provider_span(operation: str, call: ExternalCall) -> AbstractContextManager[Span]:
-    """Open one tracing span for a call to the payment provider, including its retries."""
-    attributes = {span_attributes.TRANSACTION_ID: call.transaction_id}
-    return child_span(f"psp {operation}", attributes=attributes)

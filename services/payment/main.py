@@ -1,6 +1,7 @@
 """The entry point of the payment service: charges, refunds and their ledger."""
 
-import payment.choreography  # noqa: F401  (imported to register)
+import payment.choreography
+import payment.tuning  # noqa: F401  (imported to register)
 from payment import bookkeeping, three_d_secure, webhooks  # noqa: F401  (imported to register)
 from payment.api import router
 from payment.grpc import PaymentServicer

@@ -1,4 +1,7 @@
-"""The HTTP client of the payment provider, and the table that decides what each of its responses means."""
+"""The requests to the payment provider, and the table that decides what each of its responses means.
+
+`provider_client.py` has the timeouts, the retries and the circuit breaker.
+"""
 
 import math
 import secrets
@@ -13,11 +16,11 @@ import msgspec
 from dockyard import DockyardError, InDoubtError, RejectedError, UnavailableError
 from dockyard.participant import ManualActionRequiredError
 from dockyard.resilience import (
-    BREAKER_KEY,
     EARLIER_ATTEMPT_IN_DOUBT,
     HttpNotDeliveredError,
     retry_after_seconds,
 )
+from payment import provider_client
 from payment.domain import (
     AUTHORISATION_VOIDED,
     CHARGE_BLOCKED,
@@ -70,10 +73,6 @@ CLASS_BY_STATUS: Mapping[int, ProviderFailureKind] = {
 }
 CLASS_BY_STATUS_RANGE: Mapping[int, ProviderFailureKind] = {4: ProviderFailureKind.REJECTED}
 
-MAX_ATTEMPTS = 4
-CONNECT_TIMEOUT_SECONDS = 1.0
-# A charge response has about 200 bytes, and a problem response about 300.
-MAX_RESPONSE_BYTES = 64 * 1024
 # The retry delay returned to this service's callers: the provider's `Retry-After` up to a limit, or a default.
 MAX_RETRY_AFTER_SECONDS = 60.0
 DEFAULT_RETRY_AFTER_SECONDS = 0.2
@@ -128,7 +127,7 @@ class _ProviderReply(msgspec.Struct):
 
 
 class PaymentProvider:
-    """HTTP client that charges, authorises, captures, voids and refunds card payments at the payment provider.
+    """The payment provider's API, which charges, authorises, captures, voids and refunds card payments.
 
     Idempotency keys are derived from the payment id, so every method can be repeated. A method retries transient
     failures until the current request's deadline. It then raises `UnavailableError` if no attempt had an effect, and
@@ -136,28 +135,13 @@ class PaymentProvider:
     in doubt. After a 500 or such a rejection, a method first looks the charge up by its reference.
 
     Args:
-        create_client: Takes the options of `Service.http_client`, and returns a client with the provider's base URL.
-        api_key: Sent in the header `X-API-Key`.
-        timeout_seconds: The timeout of one attempt.
+        client: The result of `provider_client.create_client`.
+        api_key: The client's API key, which is removed from the provider's error messages.
     """
 
-    def __init__(
-        self, create_client: Callable[..., httpx.AsyncClient], api_key: str, timeout_seconds: float
-    ) -> None:
+    def __init__(self, client: httpx.AsyncClient, api_key: str) -> None:
+        self._client = client
         self._api_key = api_key
-
-        connect_timeout_seconds = min(CONNECT_TIMEOUT_SECONDS, timeout_seconds / 2)
-        self._client = create_client(
-            max_attempts=MAX_ATTEMPTS,
-            deadline_seconds=MAX_ATTEMPTS * timeout_seconds,
-            max_response_bytes=MAX_RESPONSE_BYTES,
-            timeout=httpx.Timeout(timeout_seconds, connect=connect_timeout_seconds),
-            headers={
-                "Content-Type": "application/json",
-                "Accept-Encoding": "identity",
-                "X-API-Key": api_key,
-            },
-        )
 
         # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
         self._charges_url = self._client.base_url.join("v1/charges")
@@ -350,12 +334,13 @@ class PaymentProvider:
             InDoubtError: If there is no response and an attempt may have had an effect.
         """
         try:
-            response = await self._client.request(
+            response = await provider_client.send(
+                self._client,
                 method,
                 url,
                 content=b"" if body is None else msgspec.json.encode(body),
-                headers={"Idempotency-Key": key} if key else None,
-                extensions={BREAKER_KEY: payment.account_id},
+                idempotency_key=key,
+                customer_id=payment.account_id,
             )
         except httpx.RequestError as error:
             raise _translate_client_error(error) from error

@@ -1,14 +1,13 @@
 """The payment service, its settings and its connection to the payment provider."""
 
-from functools import partial
 from pathlib import Path
 
 from pydantic import Field
 
 from dockyard import Service, ServiceContext, ServiceSettings
-from payment.circuit_breaker import BREAKER_CONFIG
 from payment.models import Base
 from payment.provider import PaymentProvider
+from payment.provider_client import DEFAULT_TIMEOUT_SECONDS, create_client
 from shop.envelope_encryption import KEY_PATTERN, EnvelopeDecryptor, EnvelopeEncryptor
 from shop.fields import WEBHOOK_SECRET_PATTERN
 from shop.request_limits import APP_OPTIONS, JSON_LIMITS
@@ -44,7 +43,7 @@ class PaymentSettings(ServiceSettings):
         description="How often the provider is asked about an unconfirmed payment, in case its webhook is lost.",
     )
     psp_timeout_seconds: float = Field(
-        default=3.0,
+        default=DEFAULT_TIMEOUT_SECONDS,
         gt=0,
         le=60,
         description="Timeout of one call to the payment provider. After it, the charge is in doubt.",
@@ -71,13 +70,13 @@ service = Service(
 @service.resource
 def provider(context: ServiceContext) -> PaymentProvider:
     settings = service.settings
-    create_client = partial(
-        context.http_client,
-        "psp",
-        breaker=BREAKER_CONFIG,
+    client = create_client(
+        context,
+        api_key=settings.psp_api_key,
+        timeout_seconds=settings.psp_timeout_seconds,
         max_calls=settings.max_psp_calls_in_flight,
     )
-    return PaymentProvider(create_client, settings.psp_api_key, settings.psp_timeout_seconds)
+    return PaymentProvider(client, settings.psp_api_key)
 
 
 @service.resource

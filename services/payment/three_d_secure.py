@@ -1,8 +1,9 @@
 """A charge that waits for its customer's confirmation (3-D Secure). `webhooks` ends the wait early."""
 
 from dockyard import ExternalCall
-from payment.checkout_step import awaiting_confirmation, charge, describe_charge, provider_span
+from payment.checkout_step import awaiting_confirmation, charge, describe_charge
 from payment.service import provider
+from payment.tracing import provider_span
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 
 

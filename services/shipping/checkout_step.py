@@ -1,15 +1,15 @@
 """The shipping service's step of a checkout: the booking and its compensation, and then try, confirm and cancel."""
 
-from collections.abc import Sequence
 from datetime import date
 from itertools import product
 
 from sqlalchemy import select
 
-from dockyard import ActionLabels, ExecutionMode, InvalidRequestError, Transaction
+from dockyard import ExecutionMode, InvalidRequestError, Transaction
 from dockyard.grpc import to_message
 from shipping import domain
 from shipping.domain import ShipmentStatus
+from shipping.labels import LABELS
 from shipping.models import CapacityDay, CarrierZone, Shipment
 from shipping.service import service
 from shop.actions import BOOK_SHIPMENT
@@ -17,18 +17,8 @@ from shop.expired_keys import refuse_expired_key
 from shop.fields import ADDRESS_FIELDS
 from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
 
-LABELS = ActionLabels(
-    done="shipment booked",
-    compensated="booking cancelled",
-    held="shipping slot held",
-    prepared="shipment prepared",
-    confirmed="booking confirmed",
-    cancelled="shipping slot hold cancelled",
-    while_held="capacity held",
-)
 
-
-# All bookings of a zone need the same rows, so they share transactions instead of waiting for each other's locks.
+# For speed, the bookings that arrive together share a transaction, and so do not wait for each other's locks.
 @service.action(BOOK_SHIPMENT, labels=LABELS, group_commit=True)
 async def book(tx: Transaction, request: BookShipment) -> ShipmentBooked:
     # A prepared shipment is invisible until its transaction commits, which happens only for a confirmed order.
@@ -42,10 +32,23 @@ async def cancel(tx: Transaction, booking: ShipmentBooked) -> None:
     shipment.status = domain.status_after_cancel(shipment.status)
 
     # Lock the zone before the day, as a booking does, or the two could deadlock.
-    await _lock_zones(tx, {shipment.zone})
+    await lock_zones(tx, {shipment.zone})
     day_key = (shipment.carrier_id, shipment.zone, shipment.ship_date)
     day = await tx.session.get_one(CapacityDay, day_key, with_for_update=True)
     day.booked -= shipment.parcels
+
+
+@book.find
+async def find_booking(tx: Transaction) -> ShipmentBooked | None:
+    """Find the shipment of an order that is cancelled after the framework has purged the booking's result."""
+    shipment = await tx.session.scalar(select(Shipment).where(Shipment.transaction_id == tx.id))
+    if (
+        shipment is None
+        or shipment.status == ShipmentStatus.CANCELLED
+        or tx.step != BOOK_SHIPMENT.name
+    ):
+        return None
+    return _to_booking(shipment)
 
 
 @book.try_
@@ -64,32 +67,7 @@ async def release_hold(tx: Transaction, booking: ShipmentBooked) -> None:
     await cancel(tx, booking)
 
 
-@book.find
-async def find_booking(tx: Transaction) -> ShipmentBooked | None:
-    """Find the shipment of an order that is cancelled after the framework has purged the booking's result."""
-    shipment = await tx.session.scalar(select(Shipment).where(Shipment.transaction_id == tx.id))
-    if (
-        shipment is None
-        or shipment.status == ShipmentStatus.CANCELLED
-        or tx.step != BOOK_SHIPMENT.name
-    ):
-        return None
-    return _to_booking(shipment)
-
-
-@book.prefetch
-async def lock_days(tx: Transaction, requests: Sequence[BookShipment]) -> Sequence[CapacityDay]:
-    zones = {request.address.zone for request in requests}
-    await _lock_zones(tx, zones)
-
-    query = select(CapacityDay).where(
-        CapacityDay.zone.in_(zones), CapacityDay.ship_date.in_(_bookable_dates(tx))
-    )
-    days = await tx.session.scalars(query.with_for_update())
-    return days.all()
-
-
-async def _lock_zones(tx: Transaction, zones: set[str]) -> dict[str, dict[str, int]]:
+async def lock_zones(tx: Transaction, zones: set[str]) -> dict[str, dict[str, int]]:
     """Lock zones once per transaction, and return the daily capacities by zone and carrier.
 
     The lock keeps other transactions from creating the same days or changing the capacity.
@@ -117,11 +95,11 @@ async def _lock_zones(tx: Transaction, zones: set[str]) -> dict[str, dict[str, i
 
 async def _choose_day(tx: Transaction, zone: str, parcels: int) -> CapacityDay:
     """Read a zone's days in order, up to the first with room. A day is stored with its first booking."""
-    capacities_by_zone = await _lock_zones(tx, {zone})
+    capacities_by_zone = await lock_zones(tx, {zone})
     capacities = capacities_by_zone[zone]
 
     days: list[CapacityDay] = []
-    for ship_date, carrier_id in product(_bookable_dates(tx), capacities):
+    for ship_date, carrier_id in product(bookable_dates(tx), capacities):
         key = {"carrier_id": carrier_id, "zone": zone, "ship_date": ship_date}
         day = await tx.session.get(CapacityDay, key)
         if day is None:
@@ -134,7 +112,7 @@ async def _choose_day(tx: Transaction, zone: str, parcels: int) -> CapacityDay:
     return domain.choose_slot(zone, parcels, days)
 
 
-def _bookable_dates(tx: Transaction) -> list[date]:
+def bookable_dates(tx: Transaction) -> list[date]:
     return domain.bookable_dates(tx.now.date(), service.settings.booking_window_days)
 
 

@@ -1,6 +1,7 @@
 """The entry point of the shipping service: carriers, their capacity and shipments."""
 
-import shipping.choreography  # noqa: F401  (imported to register)
+import shipping.choreography
+import shipping.tuning  # noqa: F401  (imported to register)
 from shipping.api import router
 from shipping.grpc import ShippingServicer
 from shipping.service import service

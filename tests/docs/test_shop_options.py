@@ -1,6 +1,7 @@
 """A test that docs/reference/shop-options.md lists exactly the framework's options that the shop sets.
 
-It matches calls by name, and sees only keyword arguments. Hooks and deployment files are listed by hand.
+It matches calls by name, and sees only keyword arguments and `SAGA_OPTIONS`. Hooks and deployment files are listed by
+hand.
 """
 
 import ast
@@ -12,8 +13,6 @@ from tests.architecture.source_files import ROOT, callee_name, modules
 
 PAGE = ROOT / "docs/reference/shop-options.md"
 SHOP_DIRECTORIES = ("services/", "libs/shop/")
-# These take `**options`. The payment service passes `http_client` on under the second name.
-HTTP_CLIENT_FACTORIES = {"http_client", "create_client"}
 # The optional arguments that carry the data of one call, and change no behaviour.
 DATA_ARGUMENT = re.compile(
     r"(\w+Error|ActionLabels|DistributedTransactionSummary|Timeline\w*|__init__|child_span|follow|get|refresh)\(.*"
@@ -35,11 +34,14 @@ def list_framework_options() -> Iterator[str]:
 
 
 def find_options(node: ast.AST, framework_options: set[str]) -> set[str]:
-    """Return the framework's options that one call or class sets."""
+    """Return the framework's options that one call, class or dictionary sets."""
     match node:
         case ast.Call(func=ast.Name(id="partial"), args=[function, *_]):
             return find_options(ast.Call(function, [], node.keywords), framework_options)
-        case ast.Call() if callee_name(node) in HTTP_CLIENT_FACTORIES:
+        case ast.AnnAssign(target=ast.Name(id="SAGA_OPTIONS"), value=ast.Dict(keys=keys)):
+            return {f"Saga({key.value!s}=)" for key in keys if isinstance(key, ast.Constant)}
+        # It takes `**options`.
+        case ast.Call() if callee_name(node) == "http_client":
             return {f"http_client({keyword.arg}=)" for keyword in node.keywords}
         case ast.Call():
             return {

@@ -13,6 +13,7 @@ from dockyard.validation import IDEMPOTENCY_KEY
 from order.api import erasure, ordering
 from order.api.watching import follow_order, stream_slot
 from order.domain import ORCHESTRATED, Order, OrderRequest
+from order.limits.rate_limit import use_order_quota
 from order.products.availability import availability
 from order.read import queries
 from order.read.ownership import get_accessible_order
@@ -23,6 +24,7 @@ from order.schemas import (
     validate_version,
 )
 from order.service import service
+from order.write.idempotency import find_placed_order
 from shop.customers import current_customer_id
 from shop.fields import ADDRESS_FIELDS, CUSTOMER_ID, ID, invalid_field_error
 from shop.order.v1 import (
@@ -60,7 +62,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         card_token = ID.check("card_token", request.card_token)
         key, wait_seconds = _write_options(request)
 
-        async with ordering.use_order_quota(key):
+        async with use_order_quota(is_replay=lambda: find_placed_order(key)):
             order, _ = await ordering.place(order_request, card_token, key, wait_seconds)
         return order_pb2.PlaceOrderResponse(**_with_position(order))
 

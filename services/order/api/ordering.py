@@ -1,24 +1,24 @@
-"""The code that the REST and gRPC APIs share around the commands: quotas, admission and waiting."""
+"""The code that the REST and gRPC APIs share around the commands: admission and waiting."""
 
 import logging
-from collections.abc import Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Callable
 from typing import NamedTuple
 
 from opentelemetry import trace
 
-from dockyard import IdempotencyKeyReusedError, InDoubtError
+from dockyard import InDoubtError
 from dockyard.auth import current_caller
 from dockyard.commands import CommandResult
 from dockyard.resilience import WorkOutcome
 from order.domain import ORDER_ID_PREFIX, Order, OrderRequest, OrderStatus
-from order.limits.admission import slots
+from order.limits.backpressure import acquire_slot
 from order.limits.customers import CustomerLimitError
-from order.limits.rate_limit import order_rate
+from order.limits.slots import slot_releaser
 from order.products.catalogue import catalogue
 from order.read.ownership import get_accessible_order
 from order.service import orders, service
-from order.write.commands import CancelRequest, NewOrder, OrderVersion, cancel_order, place_order
+from order.write.commands import CancelRequest, NewOrder, OrderVersion, cancel_order
+from order.write.idempotency import find_placed_order, place_order_once
 from shop import span_attributes
 from shop.envelope_encryption import EnvelopeEncryptor
 
@@ -34,13 +34,6 @@ class Placement(NamedTuple):
 
     order: Order
     is_replay: bool
-
-
-def use_order_quota(key: str) -> AbstractAsyncContextManager[Mapping[str, str]]:
-    """Count the order that a block places against the caller's rate limit. A retry does not count as an order."""
-    return service.rate_limited(
-        order_rate(), current_caller().id, is_replay=lambda: place_order.find_result(key)
-    )
 
 
 async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: float) -> Placement:
@@ -62,7 +55,7 @@ async def place(request: OrderRequest, card_token: str, key: str, wait_seconds: 
     order_id = service.context.ids.new(ORDER_ID_PREFIX)
     card = card_encryptor().encrypt(card_token, order_id)
     new = NewOrder(order_id, request, card)
-    result = await _admit_and_store(new, key, fingerprint=(request, card_token))
+    result = await _admit_and_store(new, card_token, key)
 
     order = await _wait_for_outcome(
         result, lambda order: not order.is_in_progress or not wait_seconds, deadline
@@ -96,24 +89,15 @@ async def cancel(order_id: str, reason: str, key: str, wait_seconds: float) -> O
     )
 
 
-async def _admit_and_store(
-    new: NewOrder, key: str, fingerprint: object
-) -> CommandResult[OrderVersion]:
+async def _admit_and_store(new: NewOrder, card_token: str, key: str) -> CommandResult[OrderVersion]:
     """Store an order under an admission slot. A duplicate, failed or cancelled request frees the slot at once."""
     holds_slot = False
-    await service.admission.acquire(new.order_id, is_replay=lambda: place_order.find_result(key))
+    await acquire_slot(new.order_id, is_replay=lambda: find_placed_order(key))
 
     try:
-        result = await place_order.execute(new, key=key, fingerprint=fingerprint)
+        result = await place_order_once(new, card_token, key)
         holds_slot = not result.replayed
         return result
-    except IdempotencyKeyReusedError as error:
-        original = await place_order.find_result(key)
-        if original is None:
-            raise
-
-        details = {"order_id": original.value.order_id}
-        raise IdempotencyKeyReusedError(error.message, details=details) from error
     except CustomerLimitError as error:
         raise error.refusal from None
     except InDoubtError:
@@ -121,7 +105,7 @@ async def _admit_and_store(
         raise
     finally:
         if holds_slot:
-            slots().release_when_settled(new.order_id)
+            slot_releaser().release_when_settled(new.order_id)
         else:
             service.admission.release(new.order_id, WorkOutcome.ABORTED)
 

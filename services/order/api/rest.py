@@ -20,6 +20,7 @@ from dockyard.resilience import priority
 from order.api import erasure, ordering
 from order.api.watching import follow_order, stream_slot
 from order.domain import Order, OrderRequest, OrderStatus
+from order.limits.rate_limit import use_order_quota
 from order.products.availability import ProductAvailability, ProductPage, availability
 from order.read import queries
 from order.read.ownership import get_accessible_order
@@ -40,6 +41,7 @@ from order.schemas import (
     validate_timestamp,
     validate_version,
 )
+from order.write.idempotency import find_placed_order
 from shop.customers import current_customer_id
 from shop.fields import CUSTOMER_ID, ID, Sku, generated_id_field, invalid_field_error
 from shop.schemas import PAGE_SIZE, PageSize, PageToken
@@ -174,7 +176,7 @@ async def place_order(
     order_request = msgspec.convert(fields, OrderRequest)
 
     # Not a dependency, because FastAPI would run it for an invalid order too, which must use no quota.
-    async with ordering.use_order_quota(key) as quota_headers:
+    async with use_order_quota(is_replay=lambda: find_placed_order(key)) as quota_headers:
         wait_seconds = parse_prefer_wait(prefer)
         placed, is_replay = await ordering.place(order_request, order.card_token, key, wait_seconds)
 

@@ -2,6 +2,7 @@
 
 from dockyard import Saga, SagaRun, Transaction
 from order.cart_erasure import subscribe_to_erased_carts  # Also adds its steps to ERASURE.
+from order.checkout import tuning
 from order.checkout.cancellation import CANCELLATION
 from order.checkout.orchestrated import CHECKOUT
 from order.checkout.tcc import CHECKOUT_TCC
@@ -18,6 +19,7 @@ CHECKOUT_SAGAS: dict[str, Saga[Checkout]] = {
     CoordinationMode.TCC.value: CHECKOUT_TCC,
     CoordinationMode.TWO_PHASE.value: CHECKOUT_TWO_PHASE,
 }
+CHECKOUT.prefetch(tuning.load_orders)
 
 
 @ERASURE.local()

@@ -6,8 +6,9 @@ from dockyard import Topic, Transaction
 from order.checkout import choreographed, naive
 from order.checkout.coordinator import CHECKOUT_SAGAS, sagas
 from order.domain import CANCEL_REQUESTED, Order
+from shop import choreography
 from shop.checkout import Checkout
-from shop.choreography import CHOREOGRAPHED_CHECKOUT, OrderPlaced
+from shop.choreography import CHOREOGRAPHED_CHECKOUT
 from shop.coordination_modes import CoordinationMode
 
 ACTIONS_BY_MODE = {
@@ -23,7 +24,7 @@ def start_checkout(tx: Transaction, order: Order, checkout: Checkout) -> None:
     """Start a new order's checkout, if and when `tx` commits."""
     match order.coordination:
         case CoordinationMode.CHOREOGRAPHED:
-            choreographed.checkouts.start(tx, order.id, OrderPlaced(checkout))
+            choreographed.checkouts.start(tx, order.id, choreography.OrderPlaced(checkout))
         case CoordinationMode.NAIVE:
             naive.start_checkout(tx, order.id, checkout)
         case mode:

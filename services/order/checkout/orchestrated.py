@@ -1,34 +1,31 @@
-"""The checkout as an orchestrated saga: the order service calls each step, and compensates them after a rejection."""
+"""Orchestrated saga: the order service calls each step of a checkout, and compensates the steps after a rejection.
 
-from collections.abc import Sequence
-from typing import Any
+    deduct stock ──▶ charge the card ──▶ book a shipment ──▶ confirm the order
+      restock    ◀──     refund      ◀── cancel the booking
+
+Each step commits in its own service's database, so no transaction can roll all of them back. If a step is rejected, as
+for a declined card, the earlier steps are compensated in reverse order. Any other failure is retried first.
+
+The command `place_order` starts the saga, in the transaction that stores the order. The coordinator logs each step's
+result before it begins the next, so after a crash any replica continues from the log. A step that is sent twice takes
+effect once. Each participant has its step and the compensation in its `checkout_step.py`.
+"""
 
 from dockyard import Saga, SagaRun, Transaction
-from dockyard.saga import PendingStep
+from order.checkout import tuning
+from order.checkout.three_d_secure import ask_customer
 from order.domain import Order
 from order.limits.customers import is_too_large_to_wait
-from order.service import orders
-from shop.actions import BOOK_SHIPMENT, CHARGE, CONFIRMATION_URL, DEDUCT_STOCK
+from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
 from shop.checkout import Checkout
 from shop.orders import OrderLine
 
-CHECKOUT = Saga(
-    "checkout",
-    input=Checkout,
-    sensitive=["card"],  # Erased when the saga ends, as is the address.
-    max_concurrency=100_000,  # Admission control and `MAX_SAGAS_IN_FLIGHT` limit the checkouts.
-    first_step="place-order",
-    group_commit=True,
-)
+# The saga's input is stored. `sensitive` erases the card token from it when the saga ends.
+CHECKOUT = Saga("checkout", input=Checkout, sensitive=["card"], **tuning.SAGA_OPTIONS)
 
-
-async def ask_customer(tx: Transaction, run: SagaRun[Checkout], pending: PendingStep) -> None:
-    """Show the page on which the customer confirms the payment (3-D Secure). The saga waits meanwhile."""
-    order = await tx.load(Order, run.id)
-    order.request_payment_confirmation(pending.details[CONFIRMATION_URL], pending.until, tx.now)
-
-
+# Each step is a gRPC call to one participant. Its function builds the request from the saga's input.
 CHECKOUT.step(DEDUCT_STOCK, lambda run: run.input.stock_request())
+# If the customer must confirm the payment (3-D Secure), the saga calls `ask_customer`, and waits.
 CHECKOUT.step(CHARGE, lambda run: run.input.charge_request(), on_pending=ask_customer)
 # Shipping comes last, so that its most contended rows, the carriers' daily capacity, are held for the shortest time.
 CHECKOUT.step(BOOK_SHIPMENT, lambda run: run.input.shipment_request())
@@ -36,25 +33,26 @@ CHECKOUT.step(BOOK_SHIPMENT, lambda run: run.input.shipment_request())
 
 @CHECKOUT.pivot
 async def confirm_order(tx: Transaction, run: SagaRun[Checkout]) -> None:
+    """Confirm the order, whose id is the saga's. This is the point of no return: the saga compensates nothing after it.
+
+    If the customer has cancelled meanwhile, `confirm` rejects, and every step is compensated.
+    """
     order = await tx.load(Order, run.id)
     order.confirm(tx.now)
 
 
-@CHECKOUT.on_abort
-async def abort_checkout(tx: Transaction, run: SagaRun[Checkout]) -> None:
-    order = await tx.load(Order, run.id)
-    order.abort_checkout(run.failure.code, run.failure.message, tx.now)
-
-
 @CHECKOUT.on_failure
 async def reject_order(tx: Transaction, run: SagaRun[Checkout]) -> None:
+    """End the order as rejected or cancelled. This runs last, after the compensations."""
     order = await tx.load(Order, run.id)
     order.close_unconfirmed(run.failure.code, run.failure.message, tx.now)
 
 
-@CHECKOUT.prefetch
-async def load_orders(tx: Transaction, runs: Sequence[SagaRun[Any]]) -> None:
-    await orders.prefetch(tx, [run.id for run in runs])
+@CHECKOUT.on_abort
+async def abort_checkout(tx: Transaction, run: SagaRun[Checkout]) -> None:
+    """Record that the checkout was stopped from outside, as by an operator, so that the order cannot be confirmed."""
+    order = await tx.load(Order, run.id)
+    order.abort_checkout(run.failure.code, run.failure.message, tx.now)
 
 
 def build_checkout(order: Order, card: str) -> Checkout:

@@ -146,6 +146,23 @@ class Customer:
         insort(expiries, starts_at + window)
 
 
+async def admit_order(tx: Transaction, order: Order) -> None:
+    """Count a new order against its customer's limits.
+
+    Raises:
+        ConflictError: If the customer is being erased, or has reached a limit (`CustomerLimitError`).
+    """
+    customer = await lock_customer(tx, order.customer_id)
+    if customer.erasure_id:
+        raise ConflictError(
+            "your data is being erased; order again afterwards", code="erasure-in-progress"
+        )
+
+    customer.check_limits(tx.now)
+    if not order.is_decided:
+        customer.add_unfinished(tx, order)
+
+
 async def lock_customers(tx: Transaction, customer_ids: Collection[str]) -> None:
     """Lock customers until the transaction ends, with one statement for all that it has not locked yet."""
     locked = _get_locked(tx)

@@ -1,7 +1,8 @@
-"""Product availability from the inventory service, with a fallback to a periodically refreshed cache.
+"""A fallback behind a circuit breaker: products are shown from a cache while the inventory service is unavailable.
 
-This is graceful degradation: for displaying a product, stale data is better than an error. Reserving stock never uses
-the cache. See docs/patterns/README.md.
+`FallbackAvailabilityReader.get` asks inventory. If that call fails, or its breaker is open, it returns the cached stock
+level and marks it as stale. This is graceful degradation: for displaying a product, stale data is better than an error.
+Reserving stock never uses the cache. The rest of the file reads pages in the same way, and refreshes the cache.
 """
 
 import asyncio

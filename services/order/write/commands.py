@@ -1,15 +1,16 @@
-"""The write side: the commands that place and cancel an order, and the subscriber that marks it as shipped.
+"""The write side of CQRS: the commands that place and cancel an order, and the subscriber that marks it as shipped.
 
-The APIs call them through `order.api.ordering`, which adds the limits.
+Each loads or creates an `Order`, and calls one of its methods. The events that the order records are stored when `tx`
+commits. No rule is checked against the read model, which may lag. `read/projection.py` has the read side.
+
+The APIs call the commands through `api/ordering.py`, which adds the limits and the idempotency key.
 """
 
 import logging
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC
 
 from opentelemetry import trace
-from sqlalchemy import select
 
 from dockyard import InvalidRequestError, RejectedError, Transaction
 from dockyard.telemetry import record_error
@@ -17,11 +18,9 @@ from order.checkout import modes
 from order.checkout.cancellation import CANCELLATION, CancellationInput
 from order.checkout.coordinator import sagas
 from order.checkout.orchestrated import build_checkout
-from order.domain import Order, OrderRequest, OrderStatus
-from order.limits.admission import admit_order
-from order.limits.customers import lock_customer, lock_customers
-from order.models import OrderRow, Product
-from order.products.catalogue import get_prices, load_products
+from order.domain import Order, OrderRequest
+from order.limits.customers import admit_order, lock_customer
+from order.products.catalogue import get_prices
 from order.service import service
 from shop.events.v1.events_pb2 import ShipmentDispatched
 from shop.topics import SHIPMENTS
@@ -52,6 +51,7 @@ class OrderVersion:
     version: int
 
 
+# `refuse_concurrent` refuses a retry while its first request still runs. `group_commit` is for speed: see `tuning.py`.
 @service.command(refuse_concurrent=True, group_commit=True)
 async def place_order(tx: Transaction, new: NewOrder) -> OrderVersion:
     """Store an order and start its checkout, in one commit."""
@@ -81,6 +81,7 @@ def _check_mode(mode: str) -> None:
         )
 
 
+# With `ordering_key`, the requests to cancel one order take turns, and so do not conflict.
 @service.command(ordering_key=lambda request: request.order_id, refuse_concurrent=True)
 async def cancel_order(tx: Transaction, request: CancelRequest) -> OrderVersion:
     """Start a cancellation saga for a confirmed order. A pending order's checkout compensates itself."""
@@ -107,28 +108,3 @@ async def mark_shipped(tx: Transaction, event: ShipmentDispatched) -> None:
     except RejectedError as error:
         extra = {"order_id": order.id, "code": error.code}
         log.warning("shipment dispatched for an order that is not confirmed", extra=extra)
-
-
-# Tuning and retention. A service works without these hooks.
-
-
-@place_order.prefetch
-async def load_customers_and_products(
-    tx: Transaction, group: Sequence[NewOrder]
-) -> Sequence[Product]:
-    await lock_customers(tx, [new.request.customer_id for new in group])
-
-    skus = {line.sku for new in group for line in new.request.lines}
-    return await load_products(tx, skus)
-
-
-@place_order.keep_keys
-async def are_pending(tx: Transaction, placed: Sequence[OrderVersion]) -> list[bool]:
-    """Keep an order's key until the read model shows it as decided, so that a late retry places no second order."""
-    order_ids = [order.order_id for order in placed]
-    query = select(OrderRow.order_id).where(
-        OrderRow.order_id.in_(order_ids), OrderRow.status != OrderStatus.PENDING.value
-    )
-
-    decided = set(await tx.session.scalars(query))
-    return [order_id not in decided for order_id in order_ids]

@@ -5,21 +5,15 @@ from datetime import UTC, datetime
 
 from dockyard.kafka import KafkaBridge
 from order.service import service
-from shop.events.v1.events_pb2 import (
-    OrderCancelled,
-    OrderConfirmed,
-    OrderPlaced,
-    OrderRejected,
-    OrderShipped,
-)
+from shop.events.v1 import events_pb2
 from shop.topics import ORDERS
 
 STATUSES = {
-    OrderPlaced: "placed",
-    OrderConfirmed: "confirmed",
-    OrderRejected: "rejected",
-    OrderCancelled: "cancelled",
-    OrderShipped: "shipped",
+    events_pb2.OrderPlaced: "placed",
+    events_pb2.OrderConfirmed: "confirmed",
+    events_pb2.OrderRejected: "rejected",
+    events_pb2.OrderCancelled: "cancelled",
+    events_pb2.OrderShipped: "shipped",
 }
 
 
@@ -33,7 +27,11 @@ class OrderStatusChanged:
 
 
 def to_public(
-    event: OrderPlaced | OrderConfirmed | OrderRejected | OrderCancelled | OrderShipped,
+    event: events_pb2.OrderPlaced
+    | events_pb2.OrderConfirmed
+    | events_pb2.OrderRejected
+    | events_pb2.OrderCancelled
+    | events_pb2.OrderShipped,
 ) -> OrderStatusChanged:
     return OrderStatusChanged(event.order_id, STATUSES[type(event)], event.at.ToDatetime(UTC))
 

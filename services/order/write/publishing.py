@@ -1,82 +1,50 @@
-"""What other systems learn of an order's events: messages on the `orders` topic, and Prometheus metrics."""
+"""Transactional outbox: other services learn of a change to an order if and only if that change commits.
+
+Publishing after the commit would lose the message in a crash. Publishing before it could announce an order that is
+then rolled back. So the message takes three steps:
+
+1. `publish`, below, inserts it into the table `dockyard.outbox`, in the transaction that stores the order's event.
+2. A background relay sends the table's rows to the topic `orders`, a Redis stream. It keeps them until the subscribers
+   have read them, so an outage of Redis only delays a message. It may send a row twice.
+3. Each subscriber records in its table `dockyard.inbox` how far it has read, and so skips a duplicate. Shipping is a
+   subscriber: on `OrderConfirmed` it releases the parcel, in `release_shipments` of `shipping/commands.py`.
+"""
 
 from google.protobuf.message import Message
-from prometheus_client import Counter, Histogram
 
 from dockyard import Transaction
 from dockyard.grpc import to_message
-from order.domain import (
-    COORDINATIONS,
-    CancelRequested,
-    Order,
-    OrderCancelled,
-    OrderConfirmed,
-    OrderEvent,
-    OrderPlaced,
-    OrderRejected,
-    OrderShipped,
-    PaymentConfirmationRequested,
-)
+from order import domain
 from order.service import orders, service
 from shop.events.v1 import events_pb2
 from shop.topics import ORDERS
 
+# For each stored event, the protobuf message that announces it. Other services know only the messages, which
+# leave out the address.
 MESSAGE_TYPES = {
-    OrderPlaced: events_pb2.OrderPlaced,
-    OrderConfirmed: events_pb2.OrderConfirmed,
-    OrderRejected: events_pb2.OrderRejected,
-    OrderCancelled: events_pb2.OrderCancelled,
-    OrderShipped: events_pb2.OrderShipped,
+    domain.OrderPlaced: events_pb2.OrderPlaced,
+    domain.OrderConfirmed: events_pb2.OrderConfirmed,
+    domain.OrderRejected: events_pb2.OrderRejected,
+    domain.OrderCancelled: events_pb2.OrderCancelled,
+    domain.OrderShipped: events_pb2.OrderShipped,
 }
-
-# The events that can end a customer's wait for the shop, with the label `outcome` of each.
-WAIT_OUTCOMES = {
-    OrderConfirmed: "confirmed",
-    OrderRejected: "rejected",
-    PaymentConfirmationRequested: "confirmation_requested",
-    CancelRequested: "cancel_requested",
-}
-
-ORDERS_PLACED = Counter("dockyard_orders_placed", "Orders placed", ("coordination",))
-ORDER_DURATION_SECONDS = Histogram(
-    "dockyard_order_duration_seconds",
-    "Seconds from the placement of an order until it is decided, or its customer must confirm or cancels",
-    ("coordination", "outcome"),
-    # An order waits for the payment provider, and may wait for a service to recover.
-    buckets=(0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 60.0, 120.0, 300.0),
-)
-for _coordination in COORDINATIONS:
-    ORDERS_PLACED.labels(_coordination)
-    for _outcome in WAIT_OUTCOMES.values():
-        ORDER_DURATION_SECONDS.labels(_coordination, _outcome)
 
 service.publishes(ORDERS)
 
 
 @orders.on_event
-def publish(tx: Transaction, order: Order, event: OrderEvent) -> None:
-    """Add an event's message to the outbox. No checkout waits for one, so they are batched."""
-    if message_type := MESSAGE_TYPES.get(type(event)):
-        message: Message = to_message(message_type, event, order_id=order.id)
-        tx.publish(ORDERS, message, key=order.id, lazy=True)
+def publish(tx: Transaction, order: domain.Order, event: domain.OrderEvent) -> None:
+    """Add an event's message to the outbox. This runs for each new event, so no handler can forget to publish."""
+    message_type = MESSAGE_TYPES.get(type(event))
+    if message_type is None:
+        return
 
-
-@orders.on_event
-def record_metrics(tx: Transaction, order: Order, event: OrderEvent) -> None:
-    """Count new orders, and measure the duration of each exactly once, because the SLO compares the two counts."""
-    if isinstance(event, OrderPlaced):
-        tx.after_commit(ORDERS_PLACED.labels(order.coordination).inc)
-    elif _ends_first_wait(order, event):
-        # The two times may come from the clocks of different replicas.
-        seconds = max(0.0, (event.at - order.placed_at).total_seconds())
-        histogram = ORDER_DURATION_SECONDS.labels(order.coordination, WAIT_OUTCOMES[type(event)])
-        tx.after_commit(lambda: histogram.observe(seconds))
-
-
-def _ends_first_wait(order: Order, event: OrderEvent) -> bool:
-    """Return whether `event`, which is already applied, is the order's first of those in `WAIT_OUTCOMES`."""
-    if order.has_waited:
-        return isinstance(event, PaymentConfirmationRequested)
-    if isinstance(event, CancelRequested):
-        return not order.is_decided
-    return isinstance(event, OrderConfirmed | OrderRejected)
+    message: Message = to_message(message_type, event, order_id=order.id)
+    tx.publish(
+        ORDERS,
+        message,
+        # The messages of one order arrive in the order of their commits.
+        key=order.id,
+        # No checkout waits for the message, so the relay may hold it for 250 ms to send a larger batch.
+        lazy=True,
+    )

@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from dockyard import ActionLabels
-from inventory.checkout_step import LABELS as INVENTORY_LABELS
-from payment.checkout_step import LABELS as PAYMENT_LABELS
-from shipping.checkout_step import LABELS as SHIPPING_LABELS
+from inventory.labels import LABELS as INVENTORY_LABELS
+from payment.labels import LABELS as PAYMENT_LABELS
+from shipping.labels import LABELS as SHIPPING_LABELS
 from shop.money import Money
 from tests.support.shop_topics import get_choreography
 

@@ -66,7 +66,7 @@ async def test_location_header_includes_the_root_path(url: str) -> None:
 @pytest.fixture(autouse=True)
 def keep_slots(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a pending order keep its admission slot for the whole test, however slow the machine is."""
-    monkeypatch.setattr("order.limits.admission.MAX_STALL_SECONDS", 3600)
+    monkeypatch.setattr("order.limits.slots.MAX_STALL_SECONDS", 3600)
 
 
 async def test_decision_on_another_replica_wakes_the_waiter_and_frees_its_slot(url: str) -> None:

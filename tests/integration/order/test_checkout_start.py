@@ -9,7 +9,7 @@ from prometheus_client import REGISTRY
 from dockyard.db import find_schema_differences
 from order.domain import Order
 from order.models import Base
-from order.write.publishing import ORDER_DURATION_SECONDS
+from order.write.metrics import ORDER_DURATION_SECONDS
 from shop.topics import ORDERS
 from tests.integration.order.harness import MIGRATIONS, OrderHarness
 from tests.support.event_delivery import read_outbox

@@ -13,7 +13,7 @@ from dockyard.idempotency.key_purge import start_key_purge
 from dockyard.resilience import WorkOutcome
 from order.api import ordering
 from order.domain import ORCHESTRATED, Order, OrderRequest, OrderStatus
-from order.limits import admission
+from order.limits import backpressure, slots
 from order.service import OrderSettings
 from order.write.commands import place_order
 from shop.orders import OrderLine
@@ -83,7 +83,7 @@ async def test_an_order_frees_its_slot_when_it_ends_or_stalls(
     async def is_free() -> bool:
         return not orders.service.admission.in_flight
 
-    monkeypatch.setattr(admission, "MAX_STALL_SECONDS", 3600 if "stored" in commit else 1)
+    monkeypatch.setattr(slots, "MAX_STALL_SECONDS", 3600 if "stored" in commit else 1)
     if "doubt" in commit:
         monkeypatch.setattr(place_order, "execute", execute_in_doubt)
 
@@ -111,7 +111,7 @@ async def test_one_customers_stuck_orders_leave_room_at_the_lowest_limit(
         controller.release(key, WorkOutcome.TIMED_OUT)
     assert (
         REGISTRY.get_sample_value("dockyard_concurrency_limit", {"component": "orders"})
-        == admission.MIN_CONCURRENCY
+        == backpressure.MIN_CONCURRENCY
     )
 
     for number in range(OrderSettings.model_fields["max_unfinished_orders"].default):

@@ -3,21 +3,22 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
-from typing import Any
+from contextlib import asynccontextmanager
+from typing import Any, cast
 
 import httpx
 import pytest
 import pytest_asyncio
 
+from dockyard import ServiceContext
 from dockyard.errors import InDoubtError, RejectedError, UnavailableError
 from dockyard.participant import ManualActionRequiredError
 from dockyard.resilience.call_policy import CallPolicy
-from dockyard.resilience.circuit_breaker import CircuitBreaker
+from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.http_client import ResilientHttpClient
-from payment.circuit_breaker import BREAKER_CONFIG
 from payment.domain import derive_payment_id
-from payment.provider import MAX_ATTEMPTS, MAX_RESPONSE_BYTES, PaymentProvider
+from payment.provider import PaymentProvider
+from payment.provider_client import BREAKER_CONFIG, MAX_ATTEMPTS, MAX_RESPONSE_BYTES, create_client
 from psp.domain import SimulatedBehaviour, choose_behaviour
 from shop.kernel.v1.kernel_pb2 import Money
 from shop.payment.v1.payment_pb2 import Charged
@@ -39,6 +40,23 @@ class InstantSleepClock(ManualClock):
         await asyncio.sleep(0)
 
 
+class ManualClockContext:
+    """The part of a `ServiceContext` that creates an HTTP client, for the provider at `url`.
+
+    Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
+    """
+
+    def __init__(self, url: str) -> None:
+        self._url = url
+
+    def http_client(
+        self, peer: str, *, breaker: BreakerConfig, max_calls: int, **options: Any
+    ) -> ResilientHttpClient:
+        frozen_breaker = CircuitBreaker(peer, breaker, ManualClock())
+        policy = CallPolicy(peer, InstantSleepClock(), breaker=frozen_breaker, max_calls=max_calls)
+        return ResilientHttpClient(self._url, policy, **options)
+
+
 def build_payment(
     transaction_id: str = "t1", amount: int = 4900, account_id: str = "ada", reference: str = ""
 ) -> Charged:
@@ -54,19 +72,12 @@ def build_payment(
 async def open_provider(
     url: str, *, timeout_seconds: float = WAIT_TIMEOUT_SECONDS, max_in_flight: int = 8
 ) -> AsyncIterator[PaymentProvider]:
-    # Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
-    breaker = CircuitBreaker("payment provider", BREAKER_CONFIG, ManualClock())
-    policy = CallPolicy(
-        "payment provider", InstantSleepClock(), breaker=breaker, max_calls=max_in_flight
+    context = cast("ServiceContext", ManualClockContext(url))
+    client = create_client(
+        context, api_key=API_KEY, timeout_seconds=timeout_seconds, max_calls=max_in_flight
     )
-    async with AsyncExitStack() as stack:
-
-        def create_client(**options: Any) -> ResilientHttpClient:
-            client = ResilientHttpClient(url, policy, **options)
-            stack.push_async_callback(client.aclose)
-            return client
-
-        yield PaymentProvider(create_client, API_KEY, timeout_seconds)
+    async with client:
+        yield PaymentProvider(client, API_KEY)
 
 
 @pytest_asyncio.fixture

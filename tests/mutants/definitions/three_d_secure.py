@@ -22,7 +22,7 @@ MUTANTS = (
     ),
     Mutant(
         "a waiting order keeps its admission slot",
-        "services/order/limits/admission.py",
+        "services/order/limits/slots.py",
         "lambda order: not order.is_in_progress",
         "lambda order: order.is_decided",
         (f"{TESTS}::test_waiting_orders_do_not_close_the_shop",),

@@ -24,7 +24,11 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class OrderPlaced(_message.Message):
-    """An order was accepted. The Order events use the topic "orders", with the order ID as the subject."""
+    """An order was accepted. The Order events use the topic "orders", with the order ID as the subject.
+
+    This message announces an order of any coordination mode. It is neither the event OrderPlaced in the order's history,
+    nor the event OrderPlaced on the topic "checkouts", which starts a choreographed checkout.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 

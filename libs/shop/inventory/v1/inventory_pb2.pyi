@@ -356,7 +356,9 @@ Global___RestockResponse: _TypeAlias = RestockResponse  # noqa: Y015
 
 @_typing.final
 class DeductStock(_message.Message):
-    """The request of the action "deduct-stock"."""
+    """The request of the action "deduct-stock". In a checkout, the order service sends it as the payload of a command to
+    dockyard.v1.ParticipantService.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -378,6 +380,8 @@ Global___DeductStock: _TypeAlias = DeductStock  # noqa: Y015
 
 @_typing.final
 class StockDeducted(_message.Message):
+    """The result of the action "deduct-stock". The event of this name in a choreographed checkout is another type."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     LINES_FIELD_NUMBER: _builtins.int

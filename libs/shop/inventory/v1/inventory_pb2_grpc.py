@@ -27,6 +27,10 @@ if _version_not_supported:
 
 class InventoryServiceStub:
     """Manages products, their prices and their stock.
+
+    Staff and their tools call these methods. The order service calls only ListProducts. A checkout calls none of them:
+    a saga sends the message DeductStock, at the end of this file, through dockyard.v1.ParticipantService, and a
+    choreography publishes events.
     """
 
     def __init__(self, channel):
@@ -69,6 +73,10 @@ class InventoryServiceStub:
 
 class InventoryServiceServicer:
     """Manages products, their prices and their stock.
+
+    Staff and their tools call these methods. The order service calls only ListProducts. A checkout calls none of them:
+    a saga sends the message DeductStock, at the end of this file, through dockyard.v1.ParticipantService, and a
+    choreography publishes events.
     """
 
     def CreateProducts(self, request, context):
@@ -86,7 +94,7 @@ class InventoryServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListProducts(self, request, context):
-        """Returns a page of products.
+        """Returns a page of products. The order service calls it for prices and stock levels.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -100,7 +108,8 @@ class InventoryServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeductStock(self, request, context):
-        """Deducts stock for a transaction atomically: either all lines or none.
+        """Deducts stock for a transaction atomically: either all lines or none. It runs the same handler as a checkout's
+        step, for a client that has no saga.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -108,6 +117,7 @@ class InventoryServiceServicer:
 
     def Restock(self, request, context):
         """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected.
+        It runs the same handler as a checkout's compensation, for a client that has no saga.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -156,6 +166,10 @@ def add_InventoryServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class InventoryService:
     """Manages products, their prices and their stock.
+
+    Staff and their tools call these methods. The order service calls only ListProducts. A checkout calls none of them:
+    a saga sends the message DeductStock, at the end of this file, through dockyard.v1.ParticipantService, and a
+    choreography publishes events.
     """
 
     @staticmethod

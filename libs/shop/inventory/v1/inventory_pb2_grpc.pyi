@@ -27,7 +27,12 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class InventoryServiceStub:
-    """Manages products, their prices and their stock."""
+    """Manages products, their prices and their stock.
+
+    Staff and their tools call these methods. The order service calls only ListProducts. A checkout calls none of them:
+    a saga sends the message DeductStock, at the end of this file, through dockyard.v1.ParticipantService, and a
+    choreography publishes events.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -38,17 +43,26 @@ class InventoryServiceStub:
     GetProduct: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.GetProductRequest, _inventory_pb2.GetProductResponse]
     """Returns one product with its stock levels."""
     ListProducts: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.ListProductsRequest, _inventory_pb2.ListProductsResponse]
-    """Returns a page of products."""
+    """Returns a page of products. The order service calls it for prices and stock levels."""
     ReceiveStock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.ReceiveStockRequest, _inventory_pb2.ReceiveStockResponse]
     """Adds received units to a product's stock."""
     DeductStock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.DeductStockRequest, _inventory_pb2.DeductStockResponse]
-    """Deducts stock for a transaction atomically: either all lines or none."""
+    """Deducts stock for a transaction atomically: either all lines or none. It runs the same handler as a checkout's
+    step, for a client that has no saga.
+    """
     Restock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.RestockRequest, _inventory_pb2.RestockResponse]
-    """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
+    """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected.
+    It runs the same handler as a checkout's compensation, for a client that has no saga.
+    """
 
 @_typing.type_check_only
 class InventoryServiceAsyncStub(InventoryServiceStub):
-    """Manages products, their prices and their stock."""
+    """Manages products, their prices and their stock.
+
+    Staff and their tools call these methods. The order service calls only ListProducts. A checkout calls none of them:
+    a saga sends the message DeductStock, at the end of this file, through dockyard.v1.ParticipantService, and a
+    choreography publishes events.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     CreateProducts: _aio.UnaryUnaryMultiCallable[_inventory_pb2.CreateProductsRequest, _inventory_pb2.CreateProductsResponse]  # type: ignore[assignment]
@@ -56,16 +70,25 @@ class InventoryServiceAsyncStub(InventoryServiceStub):
     GetProduct: _aio.UnaryUnaryMultiCallable[_inventory_pb2.GetProductRequest, _inventory_pb2.GetProductResponse]  # type: ignore[assignment]
     """Returns one product with its stock levels."""
     ListProducts: _aio.UnaryUnaryMultiCallable[_inventory_pb2.ListProductsRequest, _inventory_pb2.ListProductsResponse]  # type: ignore[assignment]
-    """Returns a page of products."""
+    """Returns a page of products. The order service calls it for prices and stock levels."""
     ReceiveStock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.ReceiveStockRequest, _inventory_pb2.ReceiveStockResponse]  # type: ignore[assignment]
     """Adds received units to a product's stock."""
     DeductStock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.DeductStockRequest, _inventory_pb2.DeductStockResponse]  # type: ignore[assignment]
-    """Deducts stock for a transaction atomically: either all lines or none."""
+    """Deducts stock for a transaction atomically: either all lines or none. It runs the same handler as a checkout's
+    step, for a client that has no saga.
+    """
     Restock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.RestockRequest, _inventory_pb2.RestockResponse]  # type: ignore[assignment]
-    """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
+    """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected.
+    It runs the same handler as a checkout's compensation, for a client that has no saga.
+    """
 
 class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages products, their prices and their stock."""
+    """Manages products, their prices and their stock.
+
+    Staff and their tools call these methods. The order service calls only ListProducts. A checkout calls none of them:
+    a saga sends the message DeductStock, at the end of this file, through dockyard.v1.ParticipantService, and a
+    choreography publishes events.
+    """
 
     @_abc_1.abstractmethod
     def CreateProducts(
@@ -89,7 +112,7 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.ListProductsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.ListProductsResponse, _abc.Awaitable[_inventory_pb2.ListProductsResponse]]:
-        """Returns a page of products."""
+        """Returns a page of products. The order service calls it for prices and stock levels."""
 
     @_abc_1.abstractmethod
     def ReceiveStock(
@@ -105,7 +128,9 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.DeductStockRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.DeductStockResponse, _abc.Awaitable[_inventory_pb2.DeductStockResponse]]:
-        """Deducts stock for a transaction atomically: either all lines or none."""
+        """Deducts stock for a transaction atomically: either all lines or none. It runs the same handler as a checkout's
+        step, for a client that has no saga.
+        """
 
     @_abc_1.abstractmethod
     def Restock(
@@ -113,6 +138,8 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.RestockRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.RestockResponse, _abc.Awaitable[_inventory_pb2.RestockResponse]]:
-        """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
+        """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected.
+        It runs the same handler as a checkout's compensation, for a client that has no saga.
+        """
 
 def add_InventoryServiceServicer_to_server(servicer: InventoryServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -27,6 +27,10 @@ if _version_not_supported:
 
 class PaymentServiceStub:
     """Manages accounts, payments and their double-entry ledger.
+
+    Staff and their tools call these methods, and a customer may read their own account. A checkout calls none of them:
+    a saga sends the message ChargeCard through dockyard.v1.ParticipantService, and a choreography publishes events.
+    Charge and Refund run the same handlers, for a client that has no saga.
     """
 
     def __init__(self, channel):
@@ -69,6 +73,10 @@ class PaymentServiceStub:
 
 class PaymentServiceServicer:
     """Manages accounts, payments and their double-entry ledger.
+
+    Staff and their tools call these methods, and a customer may read their own account. A checkout calls none of them:
+    a saga sends the message ChargeCard through dockyard.v1.ParticipantService, and a choreography publishes events.
+    Charge and Refund run the same handlers, for a client that has no saga.
     """
 
     def OpenAccount(self, request, context):
@@ -156,6 +164,10 @@ def add_PaymentServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class PaymentService:
     """Manages accounts, payments and their double-entry ledger.
+
+    Staff and their tools call these methods, and a customer may read their own account. A checkout calls none of them:
+    a saga sends the message ChargeCard through dockyard.v1.ParticipantService, and a choreography publishes events.
+    Charge and Refund run the same handlers, for a client that has no saga.
     """
 
     @staticmethod

@@ -27,7 +27,12 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class PaymentServiceStub:
-    """Manages accounts, payments and their double-entry ledger."""
+    """Manages accounts, payments and their double-entry ledger.
+
+    Staff and their tools call these methods, and a customer may read their own account. A checkout calls none of them:
+    a saga sends the message ChargeCard through dockyard.v1.ParticipantService, and a choreography publishes events.
+    Charge and Refund run the same handlers, for a client that has no saga.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -48,7 +53,12 @@ class PaymentServiceStub:
 
 @_typing.type_check_only
 class PaymentServiceAsyncStub(PaymentServiceStub):
-    """Manages accounts, payments and their double-entry ledger."""
+    """Manages accounts, payments and their double-entry ledger.
+
+    Staff and their tools call these methods, and a customer may read their own account. A checkout calls none of them:
+    a saga sends the message ChargeCard through dockyard.v1.ParticipantService, and a choreography publishes events.
+    Charge and Refund run the same handlers, for a client that has no saga.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     OpenAccount: _aio.UnaryUnaryMultiCallable[_payment_pb2.OpenAccountRequest, _payment_pb2.OpenAccountResponse]  # type: ignore[assignment]
@@ -65,7 +75,12 @@ class PaymentServiceAsyncStub(PaymentServiceStub):
     """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
 
 class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages accounts, payments and their double-entry ledger."""
+    """Manages accounts, payments and their double-entry ledger.
+
+    Staff and their tools call these methods, and a customer may read their own account. A checkout calls none of them:
+    a saga sends the message ChargeCard through dockyard.v1.ParticipantService, and a choreography publishes events.
+    Charge and Refund run the same handlers, for a client that has no saga.
+    """
 
     @_abc_1.abstractmethod
     def OpenAccount(

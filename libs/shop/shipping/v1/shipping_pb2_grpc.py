@@ -27,6 +27,10 @@ if _version_not_supported:
 
 class ShippingServiceStub:
     """Manages carriers, their daily capacity per zone, and the shipments booked with them.
+
+    Staff and their tools call these methods. A checkout calls none of them: a saga sends the message BookShipment
+    through dockyard.v1.ParticipantService, and a choreography publishes events. The methods BookShipment and
+    CancelBooking run the same handlers, for a client that has no saga.
     """
 
     def __init__(self, channel):
@@ -69,6 +73,10 @@ class ShippingServiceStub:
 
 class ShippingServiceServicer:
     """Manages carriers, their daily capacity per zone, and the shipments booked with them.
+
+    Staff and their tools call these methods. A checkout calls none of them: a saga sends the message BookShipment
+    through dockyard.v1.ParticipantService, and a choreography publishes events. The methods BookShipment and
+    CancelBooking run the same handlers, for a client that has no saga.
     """
 
     def CreateCarrier(self, request, context):
@@ -156,6 +164,10 @@ def add_ShippingServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class ShippingService:
     """Manages carriers, their daily capacity per zone, and the shipments booked with them.
+
+    Staff and their tools call these methods. A checkout calls none of them: a saga sends the message BookShipment
+    through dockyard.v1.ParticipantService, and a choreography publishes events. The methods BookShipment and
+    CancelBooking run the same handlers, for a client that has no saga.
     """
 
     @staticmethod

@@ -27,7 +27,12 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ShippingServiceStub:
-    """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them.
+
+    Staff and their tools call these methods. A checkout calls none of them: a saga sends the message BookShipment
+    through dockyard.v1.ParticipantService, and a choreography publishes events. The methods BookShipment and
+    CancelBooking run the same handlers, for a client that has no saga.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -48,7 +53,12 @@ class ShippingServiceStub:
 
 @_typing.type_check_only
 class ShippingServiceAsyncStub(ShippingServiceStub):
-    """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them.
+
+    Staff and their tools call these methods. A checkout calls none of them: a saga sends the message BookShipment
+    through dockyard.v1.ParticipantService, and a choreography publishes events. The methods BookShipment and
+    CancelBooking run the same handlers, for a client that has no saga.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     CreateCarrier: _aio.UnaryUnaryMultiCallable[_shipping_pb2.CreateCarrierRequest, _shipping_pb2.CreateCarrierResponse]  # type: ignore[assignment]
@@ -65,7 +75,12 @@ class ShippingServiceAsyncStub(ShippingServiceStub):
     """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
 
 class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them.
+
+    Staff and their tools call these methods. A checkout calls none of them: a saga sends the message BookShipment
+    through dockyard.v1.ParticipantService, and a choreography publishes events. The methods BookShipment and
+    CancelBooking run the same handlers, for a client that has no saga.
+    """
 
     @_abc_1.abstractmethod
     def CreateCarrier(

@@ -1,50 +1,20 @@
-"""Admission control, which limits the orders in flight.
+"""The release of the admission slots that orders acquire in `backpressure.py`.
 
-An order holds its admission slot from before it is stored until its checkout ends, waits for the customer, or has
-stalled. From then on, backpressure counts a stalled checkout. See ADR 10.
+An order holds its slot from before it is stored until its checkout ends, waits for the customer, or has stalled. From
+then on, backpressure counts a stalled checkout. See ADR 10.
 """
 
 import asyncio
 from contextlib import suppress
 
-from dockyard import ConflictError, NotFoundError, ServiceContext, Transaction, UnavailableError
+from dockyard import NotFoundError, ServiceContext, UnavailableError
 from dockyard.resilience import WorkOutcome
-from order.domain import Order, OrderStatus
-from order.limits.backpressure import MAX_LAG_SECONDS, MAX_STALL_SECONDS
-from order.limits.customers import lock_customer
+from order.domain import OrderStatus
+from order.limits.backpressure import MAX_STALL_SECONDS
 from order.service import orders, service
 
-# More than the five unfinished orders that a customer may have by default, so that one customer cannot close the shop.
-MIN_CONCURRENCY = 8
 # How soon an order that could not be read is looked up again.
 LOOKUP_DELAY_SECONDS = 1.0
-
-service.admission_control(
-    "orders",
-    max_lag_seconds=MAX_LAG_SECONDS,
-    max_latency_seconds=lambda: service.settings.order_latency_target_seconds,
-    min_concurrency=MIN_CONCURRENCY,
-    max_concurrency=lambda: service.settings.max_orders_in_flight,
-    refuse_early=["POST /v1/orders"],
-    pass_replays=True,
-)
-
-
-async def admit_order(tx: Transaction, order: Order) -> None:
-    """Count a new order against its customer's limits.
-
-    Raises:
-        ConflictError: If the customer is being erased, or has reached a limit (`CustomerLimitError`).
-    """
-    customer = await lock_customer(tx, order.customer_id)
-    if customer.erasure_id:
-        raise ConflictError(
-            "your data is being erased; order again afterwards", code="erasure-in-progress"
-        )
-
-    customer.check_limits(tx.now)
-    if not order.is_decided:
-        customer.add_unfinished(tx, order)
 
 
 class SlotReleaser:
@@ -89,4 +59,4 @@ async def _wait_until_settled(order_id: str) -> WorkOutcome:
         return WorkOutcome.COMPLETED if is_typical else WorkOutcome.ABORTED
 
 
-slots = service.resource(SlotReleaser)
+slot_releaser = service.resource(SlotReleaser)
