@@ -678,8 +678,8 @@ class Service(Generic[S]):
             choreography: The contract that the services share.
             action: The action of this service's step.
             reactions: Each event to which the step reacts, with the events that it may then publish. Write a generated
-                event as its name, such as `"BookSeatRejected"`. The table must match the choreography, so a service
-                cannot come to depend on other events than its code shows.
+                event as its name, such as `"BookSeatRejected"`. The table does not change the flow: it must match
+                the choreography, so that the service's code shows the events on which it depends.
             request: Converts the triggering event to the action's request, if their types differ. If it raises, the
                 step is rejected, as in a saga.
             completed: Builds the step's `completed` event from the transaction, the triggering event and the action's

@@ -1,7 +1,8 @@
 """Orchestrated saga: the order service calls each step of a checkout, and compensates the steps after a rejection.
 
-    deduct stock ──▶ charge the card ──▶ book a shipment ──▶ confirm the order
-      restock    ◀──     refund      ◀── cancel the booking
+    Service         inventory        payment             shipping               order
+    Step            deduct stock ──▶ charge the card ──▶ book a shipment ─────▶ confirm the order
+    Compensation    restock ◀─────── refund ◀─────────── cancel the booking
 
 Each step commits in its own service's database, so no transaction can roll all of them back. If a step is rejected, as
 for a declined card, the earlier steps are compensated in reverse order. Any other failure is retried first.

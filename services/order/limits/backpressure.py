@@ -3,9 +3,9 @@
 Accepting an order takes milliseconds, even while the payment provider is down. Without a limit, the unfinished orders
 would pile up, and each would hold its stock. So two checks come before an order is stored:
 
-    Check           Refuses an order while                      Error code      Retry-After
-    Backpressure    a backlog is older than its limit           backpressure    The backlog's age, up to 60 s
-    Load shedding   all slots are taken, and none frees soon    overloaded      1 s
+    Check           Refuses an order while               Error code      Retry-After
+    Backpressure    accepted work has waited too long    backpressure    That work's age, up to 60 s
+    Load shedding   too many orders are in flight        overloaded      1 s
 
 A REST client gets `429 Too Many Requests` with that code and header, and a gRPC client gets `RESOURCE_EXHAUSTED`.
 Nothing is stored, so the client can safely retry. Accepted orders and cancellations continue, and the shop accepts
