@@ -103,7 +103,7 @@ async def charge_next(
 DATABASE_URL = os.getenv("ORDER_DATABASE_URL", "postgresql+asyncpg:///order")
 engine = create_async_engine(DATABASE_URL, connect_args={"command_timeout": 30})
 sessions = async_sessionmaker(engine)
-payment = httpx.AsyncClient(base_url=os.getenv("PAYMENT_URL", "http://127.0.0.1:8001"))
+payment = httpx.AsyncClient(base_url=os.getenv("PAYMENT_URL", "http://127.0.0.1:8003"))
 
 
 class Order(BaseModel):

@@ -69,7 +69,7 @@ async def send_through_breaker(
 
 # One use: the order service charges a card at the provider.
 
-provider = httpx.AsyncClient(base_url=os.getenv("PROVIDER_URL", "http://127.0.0.1:8001"))
+provider = httpx.AsyncClient(base_url=os.getenv("PROVIDER_URL", "http://127.0.0.1:8003"))
 app = FastAPI()
 
 

@@ -130,7 +130,7 @@ def choose_delay(state: tenacity.RetryCallState) -> float:
 
 # One use: the order service charges a card at the payment service of idempotency.py.
 
-payment = httpx.AsyncClient(base_url=os.getenv("PAYMENT_URL", "http://127.0.0.1:8001"), timeout=3)
+payment = httpx.AsyncClient(base_url=os.getenv("PAYMENT_URL", "http://127.0.0.1:8003"), timeout=3)
 app = FastAPI()
 
 

@@ -3,7 +3,7 @@
 A `traceparent` names a trace and the span to continue from. FastAPI reads it from a request, and
 the instrumentation of httpx writes it into one. No library does that for a row, so the order stores
 it, and the worker restores it, also after a crash. Spans go to localhost:4317, where Jaeger
-listens, or to OTEL_EXPORTER_OTLP_ENDPOINT. Run `app`, and `payment_app` on port 8001.
+listens, or to OTEL_EXPORTER_OTLP_ENDPOINT. Run `app`, and `payment_app` on port 8003.
 
 Left out, and what would go wrong:
 
@@ -79,7 +79,7 @@ def current_traceparent() -> str:
 engine = create_async_engine(os.getenv("ORDER_DATABASE_URL", "postgresql+asyncpg:///order"))
 sessions = async_sessionmaker(engine)
 
-PAYMENT_URL = os.getenv("PAYMENT_URL", "http://127.0.0.1:8001")
+PAYMENT_URL = os.getenv("PAYMENT_URL", "http://127.0.0.1:8003")
 MAX_ATTEMPTS = 5
 RETRY_DELAY = timedelta(seconds=30)
 

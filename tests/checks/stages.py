@@ -205,9 +205,9 @@ SLOW_STAGES = (
     ),
     Stage(
         "examples",
-        "The travel example and a generated project, from the wheel, and the CLI with an existing application",
+        "The travel example and a generated project from the wheel, an existing application, and the plain patterns",
         f"make wheel-environment && {PYTEST} tests/examples/travel_checks.py tests/examples/generator_checks.py"
-        " tests/examples/existing_app_checks.py",
+        " tests/examples/existing_app_checks.py tests/examples/plain/readme_checks.py",
         (CURL,),
     ),
     Stage(

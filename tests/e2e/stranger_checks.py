@@ -148,3 +148,4 @@ def test_the_tour_shows_a_pattern_and_the_failure_without_it(
         r"^Run \S+ with `([^`]+)`", (ROOT / row["chapter"]).read_text(), re.MULTILINE
     )
     assert stranger.paste(ACTIVATE, example)
+    assert stranger.paste(f"make plain-{Path(row['plain']).stem}")

@@ -19,7 +19,8 @@ BLOCK = re.compile(
     r"^```sh\n(?P<commands>.*?)^```\n(\n```text\n(?P<output>.*?)^```$)?", re.MULTILINE | re.DOTALL
 )
 PATTERN_ROW = re.compile(
-    r"^\| \[(?P<pattern>.+)\]\((?P<chapter>docs/.+)\) \| .+ \| .+\((?P<use>examples/.+)\) \| .+\(libs/.+\) \|$",
+    r"^\| \[(?P<pattern>.+)\]\((?P<chapter>docs/.+)\) \| .+ \| .+\((?P<plain>examples/plain/.+)\)"
+    r" \| .+\(services/(?P<shop>.+)\) \| .+\(libs/.+\) \|$",
     re.MULTILINE,
 )
 # What differs between runs: the random part of an id, a bar, and any number except an amount of money.
@@ -254,13 +255,15 @@ def test_the_readmes_commands_have_no_comments_or_placeholders() -> None:
     assert [command for command in commands if re.search("#|ORDER_ID", command)] == []
 
 
-def test_each_pattern_has_a_chapter_and_an_example() -> None:
+def test_each_pattern_has_a_chapter_a_plain_file_and_a_file_in_the_shop() -> None:
     folder = ROOT / "docs/patterns"
     chapters = set(folder.iterdir()) - {folder / "README.md"}
     assert {ROOT / row["chapter"] for row in pattern_rows()} == chapters
 
+    services_page = (ROOT / "services/README.md").read_text()
     for row in pattern_rows():
-        assert (ROOT / row["use"]).is_file(), row["use"]
+        assert row["plain"] in (ROOT / row["chapter"]).read_text()
+        assert re.search(rf"{row['chapter']}\)[^|]*\| \[{row['shop']}\]", services_page), row[0]
 
 
 def test_a_recorded_run_matches_other_times_but_not_other_words_or_amounts() -> None:

@@ -97,8 +97,7 @@ async def test_a_kill_at_any_commit_neither_skips_nor_repeats_an_event(
 
             assert await list_orders(order, position) == {"lamp": expected_cents}
 
-    # The test can see the last commit just before the kill that follows it.
-    assert order.kills in (3, 4)
+    assert order.kills == 4
 
 
 async def test_an_event_that_commits_late_is_not_skipped(

@@ -123,8 +123,7 @@ async def test_after_a_kill_at_any_commit_the_charge_is_in_the_trace_of_its_orde
         await until(is_charged)
         await until(partial(payment_is_in, trace_id))
 
-    # The test can see the last commit just before the kill that follows it.
-    assert order.kills in (5, 6)
+    assert order.kills == 6
 
 
 async def test_two_workers_keep_concurrent_orders_in_their_own_traces(

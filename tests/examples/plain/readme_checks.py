@@ -1,0 +1,78 @@
+"""A check of examples/plain/README.md: a copy of the directory runs in a new environment that has no Dockyard."""
+
+import os
+import shutil
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from dockyard_cli.local.ports import free_port
+from dockyard_cli.local.postgres import find_binaries
+from tests.e2e.test_readme import blocks
+from tests.examples.plain.system import PLAIN
+from tests.examples.user_shell import UserShell, user_shell
+from tests.support.postgres_servers import running_postgres
+from tests.support.waiting import eventually
+
+WATCH, INSTALL, START, ORDER = blocks("examples/plain/README.md")
+
+
+@pytest.fixture(scope="module")
+def copy() -> Iterator[UserShell]:
+    with user_shell() as shell:
+        shutil.copytree(PLAIN, shell.directory, dirs_exist_ok=True)
+        shell.run("\n".join(INSTALL.commands))
+        yield shell
+
+
+@pytest.fixture
+def postgres_variables() -> Iterator[dict[str, str]]:
+    """Start a server for the README's databases, whose names are fixed."""
+    with running_postgres() as admin_url:
+        url = urlsplit(admin_url)
+        yield {
+            "PGHOST": str(url.hostname),
+            "PGPORT": str(url.port),
+            "PGUSER": str(url.username),
+            "PGPASSWORD": str(url.password),
+        }
+
+
+def test_make_prints_the_rows_of_a_saga() -> None:
+    with user_shell() as shell:
+        output = shell.run(f"cd {PLAIN.parents[1]} && {WATCH.commands[0]}")
+
+    assert "order, table saga_log:" in output
+
+
+@pytest.mark.parametrize("module", sorted(path.stem for path in PLAIN.glob("*.py")))
+def test_the_listed_libraries_are_enough(copy: UserShell, module: str) -> None:
+    copy.run(f"python -c 'import {module}'")
+
+
+def test_the_copy_confirms_an_order(copy: UserShell, postgres_variables: dict[str, str]) -> None:
+    order_port, inventory_port, payment_port = free_port(), free_port(), free_port()
+    programs = Path(find_binaries(os.environ["PATH"]).path("createdb")).parent
+    copy.environ |= postgres_variables | {
+        "PATH": f"{copy.environ['PATH']}{os.pathsep}{programs}",
+        "INVENTORY_ADDRESS": f"127.0.0.1:{inventory_port}",
+        "PAYMENT_URL": f"http://127.0.0.1:{payment_port}",
+    }
+
+    def with_free_ports(commands: list[str]) -> str:
+        script = "\n".join(commands)
+        return script.replace("8001", str(order_port)).replace("8003", str(payment_port))
+
+    def is_confirmed() -> None:
+        assert ORDER.output[0] in copy.run(with_free_ports(ORDER.commands))
+
+    # The background processes must not keep the shell's output open.
+    started = copy.run(f"{{\n{with_free_ports(START.commands)}\n}} >services.log 2>&1\njobs -p")
+    try:
+        eventually(is_confirmed)
+    finally:
+        for pid in started.split():
+            os.kill(int(pid), signal.SIGKILL)
