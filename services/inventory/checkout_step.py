@@ -10,7 +10,8 @@ decided, so a failed order never counts as sold. Each handler moves units betwee
            compensation  restock              sold     -> on hand    if a later step fails, or the order is cancelled
 
 The order service calls the handlers over gRPC. In TCC (`order/checkout/tcc.py`), it sends the tries to inventory,
-payment and shipping at once, logs its decision, and then repeats each confirm or cancel until it succeeds.
+payment and shipping at once, logs its decision, and then repeats each confirm or cancel until it succeeds. If a
+participant responds with an error 60 times, the order is parked for an operator.
 
 Each handler runs in a database transaction, `tx`, and takes effect at most once for an order, whose id is `tx.id`. A
 cancel or compensation that arrives first does nothing, and blocks the late try or action.
@@ -101,8 +102,10 @@ async def _add_deduction(
             f"a distributed transaction deducts stock once, so its step must be {DEDUCT_STOCK.name}"
         )
 
+    # This concerns only a direct gRPC call that is repeated after its key was purged.
     await refuse_expired_key(tx, Deduction.transaction_id)
 
+    # `tuning.py` has locked these rows. Without a lock, a handler runs again if its rows have changed meanwhile.
     found = [await tx.session.get(Product, line.sku) for line in lines]
     products = [product for product in found if product is not None]
     _move_stock(products, lines, movement)

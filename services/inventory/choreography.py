@@ -31,7 +31,8 @@ def _stock_deducted(tx: Transaction, event: OrderPlaced, result: object) -> Stoc
     return StockDeducted(event.checkout)
 
 
-# `checkout_step.py` has the action's handlers. The service does not start if `reactions` differs from the contract.
+# `checkout_step.py` has the action's handlers. All services share the flow, `CHOREOGRAPHED_CHECKOUT`, and this service
+# does not start if `reactions` differs from it.
 service.join(
     CHOREOGRAPHED_CHECKOUT,
     DEDUCT_STOCK,
@@ -43,5 +44,6 @@ service.join(
         PaymentRefunded: [StockReturned],
     },
     request=lambda event: event.checkout.stock_request(),
+    # The framework builds the other two events, which carry only the reason of the failure.
     completed=_stock_deducted,
 )

@@ -1,8 +1,9 @@
 """Event sourcing: an order is stored as the events that have happened to it, and its state is derived from them.
 
     pending ──confirm──▶ confirmed ──ship──▶ shipped
-       ├──reject──▶ rejected(reason)  │
-       └──cancel──▶ cancelled ◀───────┘
+       │                        │ cancel
+       ├──cancel──▶ cancelled ◀─┘
+       └──reject──▶ rejected(reason)
 
 A handler changes an order in three steps:
 
@@ -179,7 +180,7 @@ STATUS_AFTER: Mapping[type[OrderEvent], OrderStatus] = {
 
 # For speed, the state is saved as a snapshot after every four events. Loading then applies only the later events.
 class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
-    """An order. Each method that changes it records at most one event, and none if it is called a second time.
+    """An order. A method that changes it records events, and records none if it is called a second time.
 
     Attributes:
         ship_to: The delivery address, or None if the customer has been erased.

@@ -5,8 +5,8 @@ card. If many calls fail, the breaker opens, and a charge fails at once instead 
 
 An open breaker does not reject an order. The order stays pending and keeps its stock, while its saga repeats the step
 `charge`, about every two seconds. If the provider is still down after ten minutes, the saga returns the stock and
-rejects the order. The other coordination modes give up sooner. Refunds, captures and voids bypass the breaker, because
-they finish earlier work.
+rejects the order, but it must first settle a charge that may have reached the provider. The other coordination modes
+give up sooner. Refunds, captures and voids bypass the breaker, because they finish earlier work.
 
 `provider.py` builds the requests, and decides what each response means.
 """
@@ -21,14 +21,15 @@ from dockyard.resilience import BREAKER_KEY, BreakerConfig
 DEFAULT_TIMEOUT_SECONDS = 3.0
 CONNECT_TIMEOUT_SECONDS = 1.0
 
+# In an outage, calls get fewer attempts. They share a budget of three retries a second, or of one for ten calls.
 MAX_ATTEMPTS = 4
-# The delays are up to 0.05, 0.1 and 0.2 seconds, or the response's `Retry-After` if that is longer. They are random
-# (jitter), so that the calls that have failed together do not retry together.
+# The delays are up to 0.05, 0.1 and 0.2 seconds. They are random (jitter), so that the calls that have failed together
+# do not retry together. A response's `Retry-After` is obeyed too. For a charge, the saga does that waiting.
 BACKOFF = tenacity.wait_random_exponential(multiplier=0.05, max=1)
 
-# Each process has its own breaker. All attempts of a call count once, and a declined card is not a failure.
+# Each process has its own breaker. All attempts of a call count once, and a declined card or a 429 is no failure.
 BREAKER_CONFIG = BreakerConfig(
-    # Open after ten failures in a row, or if half of at least ten calls in ten seconds have failed.
+    # Open if the calls of ten customers fail in a row, or those of half of at least ten customers in ten seconds.
     min_calls=10,
     failure_rate=0.5,
     window_seconds=10,
@@ -51,7 +52,7 @@ def create_client(
         timeout=httpx.Timeout(timeout_seconds, connect=connect_timeout_seconds),
         max_attempts=MAX_ATTEMPTS,
         backoff=BACKOFF,
-        # The limit for all attempts and delays together.
+        # The limit for all attempts and delays together. A saga's step has a shorter one: five seconds for a charge.
         deadline_seconds=MAX_ATTEMPTS * timeout_seconds,
         breaker=BREAKER_CONFIG,
         # A bulkhead: a provider that hangs can hold only this many calls.

@@ -2,7 +2,7 @@
 
 The framework opens an OpenTelemetry span for each request, saga step and event. It passes the trace's id on, as the
 W3C `traceparent`, in HTTP headers and gRPC commands. It also stores it with each saga and outbox event, so a trace
-continues after a crash. One order is therefore one trace, in Jaeger or in `dockyard trace`:
+continues after a crash. One checkout is therefore one trace, in Jaeger or in `dockyard trace`:
 
     order: POST /v1/orders
       order: saga checkout

@@ -5,11 +5,12 @@
     Compensation    restock ◀─────── refund ◀─────────── cancel the booking
 
 Each step commits in its own service's database, so no transaction can roll all of them back. If a step is rejected, as
-for a declined card, the earlier steps are compensated in reverse order. Any other failure is retried first.
+for a declined card, the earlier steps are compensated in reverse order. After any other failure, the step gets 14
+attempts, or ten minutes in an outage. If it still fails, it may have had an effect, so it is compensated too.
 
-The command `place_order` starts the saga, in the transaction that stores the order. The coordinator logs each step's
-result before it begins the next, so after a crash any replica continues from the log. A step that is sent twice takes
-effect once. Each participant has its step and the compensation in its `checkout_step.py`.
+The command `place_order` starts the saga in the transaction that stores the order, and the client gets a pending order.
+The coordinator logs each step's result before it begins the next, so after a crash any replica continues from the log.
+A step that is sent twice takes effect once. Each participant has its step and the compensation in `checkout_step.py`.
 """
 
 from dockyard import Saga, SagaRun, Transaction
@@ -22,6 +23,7 @@ from shop.checkout import Checkout
 from shop.orders import OrderLine
 
 # The saga's input is stored. `sensitive` erases the card token from it when the saga ends.
+# The other options are only for speed and for names in logs.
 CHECKOUT = Saga("checkout", input=Checkout, sensitive=["card"], **tuning.SAGA_OPTIONS)
 
 # Each step is a gRPC call to one participant. Its function builds the request from the saga's input.
@@ -64,5 +66,6 @@ def build_checkout(order: Order, card: str) -> Checkout:
         amount=order.total,
         ship_to=order.ship_to,
         card=card,
+        # A large order may not hold its stock while it waits for 3-D Secure.
         cannot_wait=is_too_large_to_wait(order),
     )

@@ -9,8 +9,9 @@ The steps and their handlers are those of the orchestrated saga: deduct stock, c
 3. Finish. Each participant runs `COMMIT PREPARED`, or else `ROLLBACK PREPARED`. Payment captures or voids the amount.
 
 A failed checkout needs no compensation. The price is the locks: other orders for the same product or shipping zone
-wait, also while the provider is slow or the order service is down. A participant never decides by itself. After 30
-seconds it asks the order service for the outcome. See docs/explanation/coordination.md.
+wait, also while the provider is slow or the order service is down, and are rejected if that lasts too long. A
+participant never decides by itself. After 30 seconds it asks the order service for the outcome.
+See docs/explanation/coordination.md.
 """
 
 from order.checkout.orchestrated import CHECKOUT

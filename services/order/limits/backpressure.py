@@ -31,11 +31,12 @@ def list_backlogs() -> dict[object, float]:
     """Return each backlog, with the age in seconds above which new orders are refused."""
     max_lag_seconds: dict[object, float] = {}
 
-    # The unfinished checkouts. The 50 oldest do not count, so that a few slow ones do not close the shop.
+    # The unfinished sagas of each mode. The 50 oldest do not count, so that a few slow ones do not close the shop.
     for saga in CHECKOUT_SAGAS.values():
         max_lag_seconds[saga] = MAX_STALL_SECONDS
 
-    # The events that a subscriber has not handled. Kafka's export is left out, so that orders continue without Kafka.
+    # The events that a subscriber has not handled, which include those of choreographed checkouts. Kafka's export is
+    # left out, so that orders continue without Kafka.
     max_lag_seconds[ORDERS, "shipping"] = MAX_EVENT_LAG_SECONDS
     for topic in CHECKOUT_TOPICS:
         for subscriber in topic.subscribers:
@@ -49,7 +50,8 @@ service.admission_control(
     # Backpressure.
     max_lag_seconds=list_backlogs(),
     # Load shedding. Each order in flight holds a slot. The number of slots shrinks while orders are slow, and grows
-    # while they are fast. By default, a replica has 8 to 256 slots, and an order waits up to 2.5 seconds for one.
+    # while they are fast. By default, a replica has 8 to 256 slots, and aims at 2 seconds for an order. An order
+    # waits up to 2.5 seconds for a slot.
     min_concurrency=MIN_CONCURRENCY,
     max_concurrency=lambda: service.settings.max_orders_in_flight,
     max_latency_seconds=lambda: service.settings.order_latency_target_seconds,
@@ -69,6 +71,7 @@ async def acquire_slot(order_id: str, is_replay: Callable[[], Awaitable[object]]
     Args:
         order_id: The holder of the slot.
         is_replay: Returns a true value if the request repeats a stored order. Such a retry adds no work, and passes.
+            Under overload, only 20 refused requests a second are looked up.
 
     Raises:
         OverloadedError: If a check refuses the order. The client gets the 429.

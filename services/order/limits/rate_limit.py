@@ -40,7 +40,7 @@ def use_order_quota(
 
     Args:
         is_replay: Returns a true value if the request repeats a stored order. Such a retry passes even without quota,
-            so that the client learns that its order exists.
+            so that the client learns that its order exists. The look-ups stop at ten times the quota.
 
     Raises:
         OverloadedError: If the caller has no quota left. The block does not run, and the client gets the 429.

@@ -10,7 +10,8 @@ together with its rows, so it applies each event once. The table holds only deri
 
 The read model therefore lags, usually by less than a second. To read its own write, a client takes the header
 `Dockyard-Position` from the write's response, and sends it as `Dockyard-After`. The query then waits, in
-`order_view.catch_up`, until the projection has reached that position.
+`order_view.catch_up`, until the projection has reached that position. If that takes over a second, a single order is
+read from its events, and a list fails.
 """
 
 from collections.abc import Sequence
@@ -27,6 +28,7 @@ from order.service import service
 
 
 # With `quarantine`, the projection skips an order whose event fails, so that the other orders need not wait for it.
+# A query for that order then reads its events.
 @service.batch_projection(of=domain.Order, tables=[OrderRow], quarantine=True)
 async def order_view(connection: Connection, events: Sequence[RecordedEvent]) -> None:
     """Apply a batch of events with one write per order. Most orders are placed and decided within one batch."""

@@ -6,9 +6,9 @@ as the order. So after a crash, either both exist or neither does. Each caller h
 
     The key                           `place_order`    The client gets
     is new                            runs             The new order
-    is stored, for the same request   does not run     The first order, with `Idempotent-Replayed: true`
+    is stored, for the same request   does not run     That order as it is now, with `Idempotent-Replayed: true`
     is stored, for another request    does not run     422 `idempotency-key-reused`, with the first order's id
-    is in a request that still runs   runs only once   409 `request-in-progress`, or from another replica the order
+    is in a request that still runs   runs only once   409 `request-in-progress`. Another replica returns the order
 
 The same table protects the steps of a checkout in each participant. Their key is the order's id and the step's name.
 """

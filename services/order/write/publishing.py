@@ -19,8 +19,8 @@ from order.service import orders, service
 from shop.events.v1 import events_pb2
 from shop.topics import ORDERS
 
-# For each stored event, the protobuf message that announces it. Other services know only the messages, which
-# leave out the address.
+# For each stored event that changes an order's status, the protobuf message that announces it. Other services know only
+# the messages, which leave out the address.
 MESSAGE_TYPES = {
     domain.OrderPlaced: events_pb2.OrderPlaced,
     domain.OrderConfirmed: events_pb2.OrderConfirmed,
