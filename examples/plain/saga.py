@@ -7,6 +7,7 @@ participant needs the barrier of idempotency.py. Two coordinators can share the 
 Left out, and what would go wrong:
 
 - Concurrency. A process drives one saga at a time, so a slow participant delays all orders.
+- Patience. An action gets three attempts, so a participant's restart can reject an order.
 - Steps that cannot be undone, such as an email. Perform them after `run_saga`, as tcc.py does.
 - Several kinds or versions of saga. A running saga never undoes a step that a release removed.
 - An alert. A compensation that always fails is repeated for ever, and only the error log shows it.
@@ -126,10 +127,11 @@ async def drive_next(saga: Saga) -> bool:
 
     status = await saga(claimed.id, claimed.input)
 
-    # Two coordinators can get here. To publish an event, do so only if this updates a row.
     end = sagas.update().filter_by(id=claimed.id, status="running")
     async with sessions.begin() as session:
-        await session.execute(end.values(status=status, due_at=None))
+        # Two coordinators can get here, but only one updates the row. Let it publish any event.
+        if await session.scalar(end.values(status=status, due_at=None).returning(sagas.c.id)):
+            logger.info("saga %s is %s", claimed.id, status)
     return True
 
 

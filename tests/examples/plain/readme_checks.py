@@ -8,6 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from redis import Redis
 
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.postgres import find_binaries
@@ -16,8 +17,10 @@ from tests.examples.plain.system import PLAIN
 from tests.examples.user_shell import UserShell, user_shell
 from tests.support.postgres_servers import running_postgres
 from tests.support.waiting import eventually
+from tests.template.guides import BLOCK, Step
 
-WATCH, INSTALL, START, ORDER = blocks("examples/plain/README.md")
+PAGE = PLAIN / "README.md"
+WATCH, INSTALL, START, ORDER = blocks(str(PAGE))
 
 
 @pytest.fixture(scope="module")
@@ -53,11 +56,17 @@ def test_the_listed_libraries_are_enough(copy: UserShell, module: str) -> None:
     copy.run(f"python -c 'import {module}'")
 
 
-def test_the_copy_confirms_an_order(copy: UserShell, postgres_variables: dict[str, str]) -> None:
+def test_a_copy_of_the_saga_confirms_an_order_and_publishes_its_end(
+    copy: UserShell, postgres_variables: dict[str, str], clean_redis: str
+) -> None:
+    (edit,) = (code for language, code in BLOCK.findall(PAGE.read_text()) if language == "diff")
+    Step("", "diff", edit).apply(copy.directory)
+
     order_port, inventory_port, payment_port = free_port(), free_port(), free_port()
     programs = Path(find_binaries(os.environ["PATH"]).path("createdb")).parent
     copy.environ |= postgres_variables | {
         "PATH": f"{copy.environ['PATH']}{os.pathsep}{programs}",
+        "REDIS_URL": clean_redis,
         "INVENTORY_ADDRESS": f"127.0.0.1:{inventory_port}",
         "PAYMENT_URL": f"http://127.0.0.1:{payment_port}",
     }
@@ -69,10 +78,15 @@ def test_the_copy_confirms_an_order(copy: UserShell, postgres_variables: dict[st
     def is_confirmed() -> None:
         assert ORDER.output[0] in copy.run(with_free_ports(ORDER.commands))
 
+    def is_published() -> None:
+        with Redis.from_url(clean_redis) as redis:
+            assert redis.xlen("events") == 1
+
     # The background processes must not keep the shell's output open.
     started = copy.run(f"{{\n{with_free_ports(START.commands)}\n}} >services.log 2>&1\njobs -p")
     try:
         eventually(is_confirmed)
+        eventually(is_published)
     finally:
         for pid in started.split():
             os.kill(int(pid), signal.SIGKILL)
