@@ -8,7 +8,8 @@ Left out, and what would go wrong:
 
 - A deadline. The limit on age stops new orders, but an accepted order can wait for any time.
 - Giving up. An order that always fails is retried for ever, and three such orders stop new ones.
-- Cheap refusals. New orders take one lock in turn, so a flood or a frozen replica delays them all.
+- Cheap refusals. New orders take one lock in turn. In a flood, or if a frozen replica holds the
+  lock, they fill the connection pool. That stops the worker too, and they get 500 after 30 seconds.
 - Doubt about a 409 (retry.py). A key must always get the same outcome from the payment service.
 - Purging and authentication, as in idempotency.py.
 """

@@ -20,6 +20,7 @@ Left out, and what would go wrong:
 
 import asyncio
 import os
+from ssl import SSLError
 
 import httpx
 import pybreaker
@@ -47,7 +48,7 @@ async def send_through_breaker(
 
     Raises:
         pybreaker.CircuitBreakerError: The request was not sent.
-        httpx.HTTPError, TimeoutError: The call failed, and may have had an effect.
+        httpx.HTTPError, SSLError, TimeoutError: The call failed, and may have had an effect.
     """
     # The breaker is half-open only while a trial runs. pybreaker holds no lock across an `await`,
     # so it would admit every other call too.
@@ -90,7 +91,7 @@ async def pay(order_id: int, body: Payment) -> None:
     except pybreaker.CircuitBreakerError as error:
         retry_after = {"Retry-After": str(PAUSE_SECONDS)}
         raise HTTPException(503, "not sent: the breaker is open", retry_after) from error
-    except (httpx.HTTPError, TimeoutError) as error:
+    except (httpx.HTTPError, SSLError, TimeoutError) as error:
         raise HTTPException(504, "in doubt: the provider has failed") from error
 
     if response.status_code == 429:

@@ -8,7 +8,7 @@ Left out, and what would go wrong:
 
 - Parallel appends. An event that is inserted without the lock of `append` can be skipped.
 - Timeouts. A stuck writer or projector blocks its peers. Set `idle_in_transaction_session_timeout`.
-- Quarantine. An event that fails is logged and retried. All later events wait until you fix it.
+- Quarantine. An event that fails is logged and retried. Its batch and all later events wait.
 - A rebuild beside the live table. Queries get the old rows during a rebuild, but no new ones.
 - Effects outside the database. A retry or a rebuild would repeat an email that `project` sent.
 - Paging and authentication. A list ends after 100 orders, and any client can read it.
@@ -142,7 +142,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
 app = FastAPI(lifespan=lifespan)
 
 
-@app.get("/customers/{customer}/orders")
+@app.get("/customers/{customer:path}/orders")
 async def list_orders(customer: str, position: int = 0) -> list[Json]:
     """List a customer's orders. To read its own write, a client passes that command's position."""
     await wait_for_projection(position)

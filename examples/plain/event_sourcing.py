@@ -79,7 +79,7 @@ class Place(BaseModel):
     cents: int = Field(gt=0, le=1_000_000)
 
 
-class Refund(BaseModel):
+class Refund(BaseModel, extra="forbid"):
     cents: int = Field(gt=0, le=1_000_000)
 
 

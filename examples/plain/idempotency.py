@@ -58,10 +58,12 @@ async def run_once(
         await session.execute(store)
         return response
 
-    first = (await session.execute(select(barrier).where(barrier.c.key == key))).one()
+    # PostgreSQL compares the requests. In Python, a tuple would differ from its stored list.
+    is_same = (barrier.c.request == request).label("is_same")
+    first = (await session.execute(select(barrier, is_same).where(barrier.c.key == key))).one()
     if first.compensated:
         raise RejectedError("the request has been cancelled")
-    if first.request != request:
+    if not first.is_same:
         raise RejectedError("the key belongs to another request")
 
     return dict(first.response)

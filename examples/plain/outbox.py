@@ -10,6 +10,7 @@ Left out, and what would go wrong:
   `appendfsync always` and `maxmemory-policy noeviction`. A failover can still lose events.
 - Dead letters. A handler that always fails is logged, and retried every 30 seconds without end.
 - Concurrency. A consumer runs one handler at a time, for up to 10 seconds. Other events wait.
+- A slow Redis. If 50 events take over 10 seconds to send, the relay repeats them without end.
 - Outside effects. A handler can run twice. Only its writes through `session` take effect once.
 - Purging. The stream and the inbox grow. Keep an inbox row for as long as its event can arrive.
 """
@@ -103,6 +104,8 @@ async def handle_once(sessions: Sessions, group: str, handlers: Handlers, event:
         async with sessions.begin() as session:
             if await session.scalar(claim.returning(inbox.c.key)) is not None:
                 await handler(session, event["data"])
+                # Fails if the handler has caught an SQL error. COMMIT would roll back silently.
+                await session.execute(select(1))
 
 
 @asynccontextmanager

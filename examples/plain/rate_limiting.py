@@ -23,6 +23,8 @@ import os
 
 from fastapi import Depends, FastAPI, HTTPException, Request
 from redis.asyncio import BlockingConnectionPool, Redis
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
 from redis.exceptions import RedisError
 
 logger = logging.getLogger(__name__)
@@ -59,10 +61,12 @@ async def use_quota(redis: Redis, key: str, quota: int, interval_ms: int) -> flo
 
 # One use: a limit on new orders.
 
+REDIS_URL = os.getenv("REDIS_URL", "redis://127.0.0.1")
 REDIS_TIMEOUT_SECONDS = float(os.getenv("REDIS_TIMEOUT_SECONDS", "0.5"))
 
 # The default pool raises an error if all its connections are in use, so a burst would pass.
-pool = BlockingConnectionPool.from_url(os.getenv("REDIS_URL", "redis://127.0.0.1:6379"))
+# Without the retry, each connection that Redis has closed would let one request pass.
+pool = BlockingConnectionPool.from_url(REDIS_URL, retry=Retry(NoBackoff(), retries=1))
 redis = Redis(connection_pool=pool)
 app = FastAPI()
 

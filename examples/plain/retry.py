@@ -17,6 +17,7 @@ import asyncio
 import os
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
+from ssl import SSLError
 
 import httpx
 import tenacity
@@ -93,7 +94,7 @@ async def send_once(client: httpx.AsyncClient, request: httpx.Request) -> httpx.
         response = await client.send(request, follow_redirects=False)
     except (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout) as error:
         raise NotSentError("no connection") from error
-    except httpx.RequestError as error:
+    except (httpx.RequestError, SSLError) as error:
         raise InDoubtError("no response") from error
 
     if response.is_success:

@@ -7,7 +7,7 @@ participant needs the barrier of idempotency.py. Two coordinators can share the 
 Left out, and what would go wrong:
 
 - Concurrency. A process drives one saga at a time, so a slow participant delays all orders.
-- Patience. An action gets three attempts, so a participant's restart can reject an order.
+- Waiting for an outage to end. An action has three attempts, so a restart can reject an order.
 - Steps that cannot be undone, such as an email. Perform them after `run_saga`, as tcc.py does.
 - Several kinds or versions of saga. A running saga never undoes a step that a release removed.
 - An alert. A compensation that always fails is repeated for ever, and only the error log shows it.

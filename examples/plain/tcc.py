@@ -9,6 +9,7 @@ Left out, besides what idempotency.py and saga.py leave out, and what would go w
 - Expiry. While the coordinator is down, its holds stay. Do not simply release an old hold: the
   coordinator may have decided to confirm it. The participant must ask the coordinator first.
 - Isolation. A hold that is cancelled later can still cause another order's rejection.
+- Authentication. Only the coordinator may call a participant. Another caller could block a confirm.
 """
 
 import os
@@ -19,7 +20,7 @@ from functools import partial
 import httpx
 from fastapi import FastAPI
 from pydantic import BaseModel, Field
-from sqlalchemy import Column, Integer, MetaData, Table, Text
+from sqlalchemy import BigInteger, Column, Integer, MetaData, Table, Text
 from sqlalchemy.dialects.postgresql import insert
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 
@@ -32,8 +33,8 @@ accounts = Table(
     "accounts",
     MetaData(),
     Column("name", Text, primary_key=True),
-    Column("available", Integer, nullable=False),
-    Column("spent", Integer, nullable=False, default=0),
+    Column("available", BigInteger, nullable=False),
+    Column("spent", BigInteger, nullable=False, default=0),
 )
 holds = Table(
     "holds",

@@ -11,7 +11,7 @@ Left out, and what would go wrong:
   Their children keep the trace id, but lack a parent. A long outage of Jaeger loses spans too.
 - gRPC and SQL. Each needs its instrumentation package. Without it, a gRPC call starts a new trace.
 - `tracestate` and baggage. They end at the row. To keep them, store all that `inject` writes.
-- Sampling and redaction. Every trace is exported, with its URLs and the text of its errors.
+- Sampling and redaction. Unless its caller says no, each trace is exported, with URLs and errors.
 - Real payments. A crash can repeat the call (idempotency.py), and an order gets only five attempts.
 """
 

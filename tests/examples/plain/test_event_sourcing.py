@@ -135,3 +135,10 @@ async def test_the_history_is_in_version_order_wherever_the_rows_are_stored(orde
 
     history = await order.http.get("/orders/lamp/events")
     assert [event["type"] for event in history.json()] == ["Placed", "Refunded"]
+
+
+async def test_an_id_with_a_slash_does_not_refund_another_order(order: Process) -> None:
+    await place(order, "lamp", key="1")
+
+    assert (await place(order, "lamp%2Frefunds", key="2")).status_code == 422
+    assert await stored_cents(order, "lamp") == [4999]

@@ -4,7 +4,9 @@ import asyncio
 
 import httpx
 import pytest_asyncio
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
+from idempotency import Json, run_once
 from tests.examples.plain.system import Process, System, say
 
 
@@ -102,3 +104,21 @@ async def test_a_declined_charge_is_not_refunded(payment: Process) -> None:
     assert (await charge(payment, "1", card="declined")).status_code == 409
     assert (await refund(payment, "1")).status_code == 204
     assert await booked_cents(payment, "1") == []
+
+
+async def test_a_retry_is_recognised_although_json_changes_its_values(system: System) -> None:
+    payment = await system.start("payment", "idempotency:app")
+    engine = create_async_engine(payment.database.sqlalchemy_url)
+    request = {"seats": (1, 2), "prices": {1: 1e23}}
+    runs = []
+
+    async def action() -> Json:
+        runs.append("run")
+        return {}
+
+    for _ in range(2):
+        async with async_sessionmaker(engine).begin() as session:
+            await run_once(session, "key", request, action)
+    await engine.dispose()
+
+    assert runs == ["run"]

@@ -245,3 +245,16 @@ async def test_the_consumer_stops_whenever_it_is_cancelled(system: System) -> No
     await wait_for_log(script, "The consumer")
 
     assert "stopped each time" in script.log.read_text()
+
+
+async def test_a_message_is_kept_if_its_handler_hides_an_sql_error(
+    system: System, stream: EventStream
+) -> None:
+    shipping = await system.start("shipping", "outbox_subscribers:faulty")
+
+    await stream.add(event("1", "HidesAnError"), event("2"))
+    await until(lambda: shipped(shipping))
+
+    assert await shipped(shipping) == ["2"]
+    assert "current transaction is aborted" in shipping.log.read_text()
+    assert await stream.pending("shipping")

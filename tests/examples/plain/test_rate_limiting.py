@@ -148,3 +148,13 @@ async def test_requests_pass_while_redis_is_down_or_hangs(system: System, tmp_pa
     finally:
         server.send_signal(signal.SIGCONT)
         stop_redis(server)
+
+
+async def test_a_connection_that_redis_has_closed_lets_no_request_pass(
+    replicas: list[Process], redis: Redis
+) -> None:
+    assert await statuses(replicas * 2) == [202, 202, 202, 429]
+
+    await redis.client_kill_filter(_type="normal", skipme=True)
+
+    assert await statuses(replicas) == [429, 429]

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from ssl import SSLError
 
 import httpx
 import pytest
@@ -256,3 +257,12 @@ def test_a_delay_is_retry_after_plus_a_random_backoff(attempt: int, max_backoff:
     backoffs = [retry.choose_delay(state) - 3 for _ in range(200)]
 
     assert 0 <= min(backoffs) < max_backoff / 2 < max(backoffs) <= max_backoff
+
+
+async def test_a_corrupt_tls_record_leaves_a_request_in_doubt() -> None:
+    def fail(request: httpx.Request) -> httpx.Response:
+        raise SSLError("httpx does not translate this error while it reads a response")
+
+    transport = httpx.MockTransport(fail)
+    async with httpx.AsyncClient(base_url="https://127.0.0.1", transport=transport) as client:
+        assert await send(client, key=None) == InDoubtError

@@ -27,7 +27,7 @@ MUTANTS = (
     Mutant(
         "plain: a key is accepted for another request",
         IDEMPOTENCY,
-        "if first.request != request:",
+        "if not first.is_same:",
         "if False:",
         (f"{IDEMPOTENCY_TESTS}::test_a_key_is_refused_for_another_request",),
     ),

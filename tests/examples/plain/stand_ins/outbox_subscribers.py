@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+from contextlib import suppress
 
 from fastapi import FastAPI
+from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 
 import outbox
@@ -22,11 +24,18 @@ async def book_and_fail(session: AsyncSession, event: Json) -> None:
     raise RuntimeError("the handler has a bug")
 
 
+async def book_and_hide_an_error(session: AsyncSession, event: Json) -> None:
+    await book_shipment(session, event)
+    with suppress(IntegrityError):
+        await session.execute(shipments.insert().values(order_id=None))
+
+
 def create_app(group: str) -> FastAPI:
     handlers: outbox.Handlers = {
         "OrderConfirmed": book_shipment,
         "Hangs": book_and_hang,
         "Fails": book_and_fail,
+        "HidesAnError": book_and_hide_an_error,
     }
     tables = [shipments, inbox]
     return FastAPI(
