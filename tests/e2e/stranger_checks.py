@@ -20,6 +20,7 @@ from tests.e2e.test_readme import (
     missing_from_run,
     missing_lines,
     pattern_rows,
+    tour_blocks,
 )
 from tests.support.postgres_servers import server_directory
 
@@ -136,7 +137,7 @@ def test_the_other_local_blocks_print_the_documented_output(stranger: Stranger) 
 def test_the_tour_shows_a_pattern_and_the_failure_without_it(
     stranger: Stranger, row: re.Match[str]
 ) -> None:
-    without, demonstration = local_blocks(row["chapter"])
+    without, demonstration = tour_blocks(row["chapter"])
     for block in (without, demonstration):
         assert (
             missing_from_run(

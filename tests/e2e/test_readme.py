@@ -154,6 +154,11 @@ def local_blocks(page: str) -> list[MarkdownCommandBlock]:
     return [block for block in blocks(page) if not any(map(block.calls, DEPLOYMENT_PROGRAMS))]
 
 
+def tour_blocks(chapter: str) -> list[MarkdownCommandBlock]:
+    """Return a chapter's runs of the tour: without its pattern, and with it."""
+    return [block for block in blocks(chapter) if block.calls("dockyard tour")]
+
+
 def split_commands(text: str) -> list[str]:
     """Split a shell code block into commands. Indented lines continue the command above them."""
     return re.split(r"\n(?=\S)", text.strip())
@@ -216,7 +221,7 @@ def test_the_readmes_commands_print_the_documented_output(shell: DocumentedComma
 def test_a_chapters_commands_print_its_outputs_and_spans(
     shell: DocumentedCommandRunner, row: re.Match[str]
 ) -> None:
-    without, demonstration = blocks(row["chapter"])
+    without, demonstration = tour_blocks(row["chapter"])
     shell.run("dockyard up --detach")
     assert missing_from_run(without.output, shell.run(*without.commands)) == []
     output = shell.run(*demonstration.commands)
