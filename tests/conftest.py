@@ -167,6 +167,7 @@ SUMMARY_SECTIONS = {
 # The slowest tests run first, so that the workers finish at about the same time. The rest keep their order.
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
+    "tests/shop/",
     "tests/once_only/",
     "tests/faults/",
     "tests/integration/coordination/test_three_d_secure",
@@ -225,6 +226,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if any(selects(name, item.nodeid) for name in QUICK_TESTS):
             item.add_marker(pytest.mark.quick)
+        # The shop's tests share one system. They also run without xdist, so they have no markers of their own.
+        if item.nodeid.startswith("tests/shop/") and "system" in getattr(item, "fixturenames", ()):
+            item.add_marker(pytest.mark.xdist_group("shop"))
         if not item.get_closest_marker("xdist_group") and not item.get_closest_marker("sweep"):
             item.add_marker(pytest.mark.xdist_group(str(item.path)))
 

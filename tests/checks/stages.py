@@ -201,7 +201,8 @@ SLOW_STAGES = (
     Stage(
         "minimum",
         "The unit tests with the lowest versions that the pyproject.toml files allow",
-        "make minimum-environment && .venv/minimum/bin/python -m pytest tests/unit -m 'not sweep'",
+        "make minimum-environment && .venv/minimum/bin/python -m pytest tests/unit tests/shop"
+        " -m 'quick and not sweep'",
     ),
     Stage(
         "examples",

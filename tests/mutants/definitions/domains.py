@@ -8,7 +8,7 @@ MUTANTS = (
         "services/inventory/domain.py",
         "if stock.on_hand < line.quantity:",
         "if stock.on_hand + stock.reserved < line.quantity:",
-        ("tests/unit/inventory/test_domain.py::test_held_stock_cannot_be_deducted_or_held_again",),
+        ("tests/shop/inventory/test_domain.py::test_held_stock_cannot_be_deducted_or_held_again",),
     ),
     Mutant(
         "a late compensation returns stock twice",
@@ -49,7 +49,7 @@ MUTANTS = (
         "services/shipping/domain.py",
         "if status == ShipmentStatus.DISPATCHED:",
         "if False:",
-        ("tests/unit/shipping/test_domain.py::test_dispatched_shipment_cannot_be_cancelled",),
+        ("tests/shop/shipping/test_domain.py::test_dispatched_shipment_cannot_be_cancelled",),
     ),
     Mutant(
         "a webhook that arrives during a call is lost",
@@ -147,7 +147,7 @@ MUTANTS = (
         "        if self.abort_code:\n",
         "        if self.abort_code and self.is_decided:\n",
         (
-            "tests/unit/order/test_domain.py::test_an_aborted_or_cancelled_checkout_cannot_be_confirmed",
+            "tests/shop/order/test_domain.py::test_an_aborted_or_cancelled_checkout_cannot_be_confirmed",
         ),
     ),
     Mutant(
@@ -156,7 +156,7 @@ MUTANTS = (
         "        if self.cancel_requested:\n            raise RejectedError",
         "        if self.cancel_requested and self.is_decided:\n            raise RejectedError",
         (
-            "tests/unit/order/test_domain.py::test_an_aborted_or_cancelled_checkout_cannot_be_confirmed",
+            "tests/shop/order/test_domain.py::test_an_aborted_or_cancelled_checkout_cannot_be_confirmed",
         ),
     ),
     Mutant(
@@ -165,7 +165,7 @@ MUTANTS = (
         "        if self.cancel_requested:\n            self.record(",
         "        if self.abort_code:\n            self.record(",
         (
-            "tests/unit/order/test_domain.py::test_compensated_checkout_rejects_the_order_once_or_cancels_it_on_request",
+            "tests/shop/order/test_domain.py::test_compensated_checkout_rejects_the_order_once_or_cancels_it_on_request",
         ),
     ),
     Mutant(

@@ -1,6 +1,6 @@
 import pytest
 
-from dockyard.errors import InvalidRequestError, RejectedError
+from dockyard import InvalidRequestError, RejectedError
 from inventory.domain import (
     DEDUCT,
     HOLD,

@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from cart.orders import _to_error
-from dockyard.errors import get_retry_after
+from dockyard import RequestInProgressError, UnavailableError
 
 
 @pytest.mark.parametrize(
@@ -16,4 +16,8 @@ def test_a_conflict_has_a_retry_delay_only_if_the_order_service_gave_one(
 ) -> None:
     headers = headers | {"Content-Type": "application/problem+json"}
     error = _to_error(httpx.Response(409, json={"code": code, "detail": "no"}, headers=headers))
-    assert (error.code, get_retry_after(error)) == (code, delay)
+
+    assert error.code == code
+    assert error.retry_after_seconds == delay
+    assert not isinstance(error, UnavailableError), "the client would be told to retry"
+    assert isinstance(error, RequestInProgressError) is (delay is not None)

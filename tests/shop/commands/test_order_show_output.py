@@ -8,6 +8,7 @@ from typing import Any
 from rich.console import Console
 
 from shop_cli.order import _event_cells, _render_order
+from tests.shop.support.timelines import make_entry
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 NOW = datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)
@@ -16,22 +17,6 @@ ORDER = {
     "total": {"minor_units": 9800, "currency": "EUR"}, "lines": [{"sku": "lamp", "quantity": 2}],
     "placed_at": "2026-01-31T12:00:00Z",
 }  # fmt: skip
-
-
-def make_entry(
-    second: str, service: str, description: str, kind: str, **overrides: Any
-) -> dict[str, Any]:
-    at = f"2026-01-31T12:00:{second}Z"
-    return {
-        "at": at,
-        "service": service,
-        "description": description,
-        "step": "",
-        "attempt": 0,
-        "detail": "",
-        "kind": kind,
-        **overrides,
-    }
 
 
 def make_timeline(**overrides: Any) -> dict[str, Any]:

@@ -11,7 +11,6 @@ from shop.envelope_encryption import (
     is_encrypted,
 )
 from shop.fields import CARD, ID
-from tests.fakes.manual_clock import ManualClock
 
 PRIVATE, PUBLIC = generate_key_pair()
 OTHER_PRIVATE, OTHER_PUBLIC = generate_key_pair()
@@ -19,7 +18,7 @@ TOKEN = "t" * ID.max_length
 
 
 def make_encryptor(public_key: str = PUBLIC) -> EnvelopeEncryptor:
-    return EnvelopeEncryptor(public_key, ManualClock().monotonic)
+    return EnvelopeEncryptor(public_key, lambda: 0.0)
 
 
 def test_encrypted_token_hides_the_plaintext_and_round_trips() -> None:
@@ -72,10 +71,12 @@ def test_tampered_ciphertext_always_raises_decryption_error() -> None:
 
 
 def test_ciphertexts_are_unique_and_the_data_key_rotates_hourly() -> None:
-    clock, decryptor = ManualClock(), EnvelopeDecryptor([PRIVATE])
-    encryptor = EnvelopeEncryptor(PUBLIC, clock.monotonic)
+    now_seconds = 0.0
+    encryptor = EnvelopeEncryptor(PUBLIC, lambda: now_seconds)
+    decryptor = EnvelopeDecryptor([PRIVATE])
+
     first, second = (encryptor.encrypt("tok_ok", "ord_1") for _ in range(2))
-    clock.advance(DATA_KEY_LIFETIME_SECONDS)
+    now_seconds += DATA_KEY_LIFETIME_SECONDS
     later = encryptor.encrypt("tok_ok", "ord_1")
     start = len("1~01234567~") + 80
     assert first != second and first[:start] == second[:start] != later[:start]

@@ -3,7 +3,7 @@
 import pytest
 
 from shop_cli.order_steps import StepPrinter
-from tests.unit.order.test_order_show_output import make_entry
+from tests.shop.support.timelines import make_entry
 
 UNREAD = make_entry("02", "inventory", "records could not be read", "unavailable")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dockyard.errors import InvalidRequestError
+from dockyard import InvalidRequestError
 from shop.money import Money
 
 

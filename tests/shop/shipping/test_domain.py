@@ -3,7 +3,7 @@ from datetime import date
 
 import pytest
 
-from dockyard.errors import InvalidRequestError, RejectedError
+from dockyard import InvalidRequestError, RejectedError
 from shipping.domain import (
     ShipmentStatus,
     check_booking,
