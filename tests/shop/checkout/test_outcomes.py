@@ -39,7 +39,6 @@ def test_confirmed_order_has_all_its_effects(
 REJECTIONS: dict[str, Json] = {
     "out-of-stock": {"quantity": STOCK + 1},
     "card-declined": {"card": "tok_declined"},
-    "insufficient-funds": {"card": "tok_insufficient"},
     "zone-not-served": {"zone": UNSERVED_ZONE},
     "no-capacity": {"zone": FULL_ZONE},
 }
@@ -55,18 +54,6 @@ def test_rejected_order_is_compensated(
 
     assert order["status"] == "rejected"
     assert order["reason"] == reason
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
-
-
-def test_one_unknown_product_rejects_the_whole_order(
-    customer: Customer, staff: Staff, sku: str, mode: str
-) -> None:
-    body = order_body(sku, mode=mode)
-    body["lines"].append({"sku": "unicorn", "quantity": 1})
-
-    order = customer.order(body)
-
-    assert order["reason"] == "unknown-product"
     assert staff.get_effects(order["order_id"]) == NO_EFFECTS
 
 

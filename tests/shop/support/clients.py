@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import httpx
@@ -12,7 +12,6 @@ import tenacity
 from dockyard.testing import RunningSystem
 from shop.scopes import STAFF
 
-T = TypeVar("T")
 Json = dict[str, Any]
 
 PRICE_MINOR = 4900
@@ -79,16 +78,14 @@ def read_problem(response: httpx.Response, status: int) -> str:
     return str(response.json()["code"])
 
 
-def wait_for(read: Callable[[], T | None]) -> T:
-    """Return the first true result of `read`. To wait for all work in flight, use `system.wait_until_settled`."""
+def wait_until(condition: Callable[[], object]) -> None:
+    """Poll a condition until it is true. To wait for all work in flight, use `system.wait_until_settled`."""
     poll = tenacity.Retrying(
         retry=tenacity.retry_if_result(lambda result: not result),
         wait=tenacity.wait_fixed(0.1),
         stop=tenacity.stop_after_delay(TIMEOUT_SECONDS),
     )
-    result = poll(read)
-    assert result is not None
-    return result
+    poll(condition)
 
 
 class User:
@@ -127,6 +124,11 @@ class Customer(User):
         """Place an order, and return it once it is decided or waits for its customer."""
         return read_json(self.http("order").post("/v1/orders", json=body, headers=WAIT))
 
+    def wait_for_outcome(self, order_id: str) -> Json:
+        """Return an order once it is no longer pending."""
+        wait_until(lambda: self.get_order(order_id)["status"] != "pending")
+        return self.get_order(order_id)
+
     def cancel(self, order_id: str, *, wait: bool = True) -> httpx.Response:
         path = f"/v1/orders/{order_id}/cancel"
         return self.http("order").post(path, json={"reason": "rain"}, headers=WAIT if wait else {})
@@ -149,6 +151,10 @@ class Staff(User):
         read_json(self.http("inventory").post("/v1/products", json={"products": [product]}))
         return sku
 
+    def new_transaction_id(self) -> str:
+        """Return an id for a direct call to a participant. An id in the form of `system.new_id` is a saga's."""
+        return f"{self._system.new_id('sale')}-direct"
+
     def add_carrier(self, zone: str, parcels_per_day: int = 10_000) -> None:
         """Create or update the tests' carrier for a country. Use a country of your own to test its capacity."""
         zones = [{"zone": zone, "parcels_per_day": parcels_per_day}]
@@ -168,6 +174,13 @@ class Staff(User):
     def find_shipment(self, order_id: str) -> Json | None:
         response = self.http("shipping").get(f"/v1/transactions/{order_id}/shipment")
         return None if response.status_code == 404 else read_json(response)
+
+    def dispatch(self, order_id: str) -> None:
+        """Wait until shipping knows that an order is confirmed, and hand its parcel to the carrier."""
+        self._system.wait_until_settled()
+        shipment = self.find_shipment(order_id)
+        assert shipment, f"{order_id} has no shipment"
+        read_json(self.http("shipping").post(f"/v1/shipments/{shipment['shipment_id']}/dispatch"))
 
     def get_effects(self, order_id: str) -> Effects:
         """Wait until the system has settled, and return an order's effects.
@@ -197,7 +210,7 @@ def order_being_charged(system: RunningSystem, customer: Customer, body: Json) -
     try:
         order_id = customer.start_order(body)
         query = "SELECT status FROM payments WHERE transaction_id = :order_id"
-        wait_for(lambda: system.query("payment", query, order_id=order_id))
+        wait_until(lambda: system.query("payment", query, order_id=order_id))
         yield order_id
     finally:
         provider.delete("/v1/fault").raise_for_status()
