@@ -68,7 +68,7 @@ def test_abandoned_order_is_rejected_and_a_late_confirmation_charges_nothing(
     system.audit()
 
 
-def test_cancellation_refunds_a_customer_who_confirms_at_the_same_time(
+def test_cancellation_refunds_a_simultaneous_confirmation(
     system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     # With this card, the customer confirms just before the cancellation reaches the provider.

@@ -33,7 +33,7 @@ WAIT = {"Prefer": f"wait={TIMEOUT_SECONDS}"}
 
 @dataclass(frozen=True)
 class Effects:
-    """What an order has done in the participants."""
+    """The effects of an order in inventory, payment and shipping."""
 
     units_taken: int
     units_sold: int

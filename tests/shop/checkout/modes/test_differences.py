@@ -1,4 +1,4 @@
-"""Tests of what sets the modes apart: what other customers see while an order is undecided."""
+"""Tests of the differences between the modes, such as the state of the stock while an order is undecided."""
 
 import pytest
 
