@@ -51,7 +51,7 @@ def test_cart_is_ordered_once_and_then_closed(customer: Customer, staff: Staff, 
     ordered = read_json(check_out(customer, cart["version"]))
 
     assert read_json(check_out(customer, cart["version"])) == ordered
-    assert staff.get_effects(ordered["order_id"]) == ONE_UNIT_SOLD
+    assert staff.audit_order(ordered["order_id"]) == ONE_UNIT_SOLD
     assert read_problem(edit(customer, "laptop", {}, "mug", 1), 409) == "cart-ordered"
 
 
@@ -85,4 +85,4 @@ def test_grpc_edits_and_orders_a_cart(customer: Customer, staff: Staff, sku: str
         )
         ordered = stub.CheckoutCart(checkout, metadata=customer.metadata).cart
 
-    assert staff.get_effects(ordered.order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(ordered.order_id) == ONE_UNIT_SOLD

@@ -18,7 +18,7 @@ from tests.shop.support.settings import MODES
 
 @pytest.mark.parametrize("mode", MODES)
 def test_confirmed_order_is_reversed_once(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
+    customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     order = customer.order(order_body(sku, mode=mode))
     assert order["status"] == "confirmed"
@@ -29,8 +29,7 @@ def test_confirmed_order_is_reversed_once(
     assert cancelled["status"] == "cancelled"
     assert cancelled["reason"] == "rain"
     assert again == cancelled
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
-    system.audit()
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -40,9 +39,8 @@ def test_order_is_reversed_while_its_card_is_being_charged(
     with order_being_charged(system, customer, order_body(sku, mode=mode)) as order_id:
         assert customer.cancel(order_id, wait=False).status_code == 202
 
-    assert staff.get_effects(order_id) == NO_EFFECTS
+    assert staff.audit_order(order_id) == NO_EFFECTS
     assert customer.get_order(order_id)["status"] == "cancelled"
-    system.audit()
 
 
 def test_shipped_order_cannot_be_cancelled(
@@ -54,4 +52,4 @@ def test_shipped_order_cannot_be_cancelled(
 
     assert read_problem(customer.cancel(order_id), 409) == "already-shipped"
     assert customer.get_order(order_id)["status"] == "shipped"
-    assert staff.get_effects(order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(order_id) == ONE_UNIT_SOLD

@@ -37,9 +37,8 @@ def test_order_is_confirmed_after_its_coordinator_is_killed(
     with order_being_charged(system, customer, order_body(sku, mode=mode)) as order_id:
         system.kill("order")
 
-    assert staff.get_effects(order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(order_id) == ONE_UNIT_SOLD
     assert customer.get_order(order_id)["status"] == "confirmed"
-    system.audit()
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -49,9 +48,8 @@ def test_order_is_confirmed_after_payment_is_killed_during_the_charge(
     with order_being_charged(system, customer, order_body(sku, mode=mode)) as order_id:
         system.kill("payment")
 
-    assert staff.get_effects(order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(order_id) == ONE_UNIT_SOLD
     assert customer.get_order(order_id)["status"] == "confirmed"
-    system.audit()
 
 
 @pytest.mark.parametrize("participant", PARTICIPANTS)
@@ -65,7 +63,7 @@ def test_order_waits_for_a_participant_that_is_down(
     assert customer.get_order(order_id)["status"] == "pending"
     system.restart(participant)
 
-    assert staff.get_effects(order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(order_id) == ONE_UNIT_SOLD
     assert customer.get_order(order_id)["status"] == "confirmed"
 
 

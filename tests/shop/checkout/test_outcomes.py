@@ -26,14 +26,13 @@ FULL_ZONE = "IS"
 
 
 def test_confirmed_order_has_all_its_effects(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
+    customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     order = customer.order(order_body(sku, mode=mode))
 
     assert order["status"] == "confirmed"
     assert order["coordination"] == mode
-    assert staff.get_effects(order["order_id"]) == ONE_UNIT_SOLD
-    system.audit()
+    assert staff.audit_order(order["order_id"]) == ONE_UNIT_SOLD
 
 
 REJECTIONS: dict[str, Json] = {
@@ -54,17 +53,16 @@ def test_rejected_order_is_compensated(
 
     assert order["status"] == "rejected"
     assert order["reason"] == reason
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 def test_card_is_charged_once_if_the_providers_response_is_lost(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
+    customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     order = customer.order(order_body(sku, mode=mode, card="tok_lost_response"))
 
     assert order["status"] == "confirmed"
-    assert staff.get_effects(order["order_id"]) == ONE_UNIT_SOLD
-    system.audit()  # It compares the ledger with the provider's charges.
+    assert staff.audit_order(order["order_id"]) == ONE_UNIT_SOLD
 
 
 def test_concurrent_requests_with_one_key_place_one_order(
@@ -82,7 +80,7 @@ def test_concurrent_requests_with_one_key_place_one_order(
     # A request that overlaps with the first one may be told to retry.
     accepted = [read_json(response) for response in responses if response.status_code != 409]
     (order_id,) = {order["order_id"] for order in accepted}
-    assert staff.get_effects(order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(order_id) == ONE_UNIT_SOLD
 
 
 def test_only_one_customer_gets_the_last_unit(

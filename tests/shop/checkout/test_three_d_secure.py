@@ -21,11 +21,11 @@ pytestmark = pytest.mark.parametrize("mode", WAITING_MODES)
 
 
 def test_order_holds_its_stock_until_the_customer_confirms(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
+    customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     order = customer.order(order_body(sku, mode=mode, card="tok_3ds"))
 
-    waiting = staff.get_effects(order["order_id"])
+    waiting = staff.audit_order(order["order_id"])
     assert order["status"] == "pending"
     assert waiting.units_taken == 1
     assert waiting.charged_minor == 0
@@ -33,8 +33,7 @@ def test_order_holds_its_stock_until_the_customer_confirms(
     customer.answer_bank(order, "confirm")
 
     assert customer.wait_for_outcome(order["order_id"])["status"] == "confirmed"
-    assert staff.get_effects(order["order_id"]) == ONE_UNIT_SOLD
-    system.audit()
+    assert staff.audit_order(order["order_id"]) == ONE_UNIT_SOLD
 
 
 @pytest.mark.parametrize(
@@ -52,7 +51,7 @@ def test_order_that_fails_after_the_wait_is_compensated(
     customer.answer_bank(order, button)
 
     assert customer.wait_for_outcome(order["order_id"])["reason"] == reason
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 def test_abandoned_order_is_rejected_and_a_late_confirmation_charges_nothing(
@@ -64,12 +63,11 @@ def test_abandoned_order_is_rejected_and_a_late_confirmation_charges_nothing(
     assert customer.get_order(order["order_id"])["reason"] == "wait-timed-out"
 
     customer.answer_bank(order, "confirm")
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
-    system.audit()
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 def test_cancellation_refunds_a_simultaneous_confirmation(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
+    customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     # With this card, the customer confirms just before the cancellation reaches the provider.
     order = customer.order(order_body(sku, mode=mode, card="tok_3ds:race"))
@@ -77,8 +75,7 @@ def test_cancellation_refunds_a_simultaneous_confirmation(
     cancelled = read_json(customer.cancel(order["order_id"]))
 
     assert cancelled["status"] == "cancelled"
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
-    system.audit()
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 def test_large_order_may_not_hold_its_stock_for_a_confirmation(
@@ -89,4 +86,4 @@ def test_large_order_may_not_hold_its_stock_for_a_confirmation(
     order = customer.order(order_body(sku, quantity=11, mode=mode, card="tok_3ds"))
 
     assert order["reason"] == "confirmation-required"
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS

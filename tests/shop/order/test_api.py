@@ -78,7 +78,7 @@ def test_one_unknown_product_rejects_the_whole_order(
     order = customer.order(body)
 
     assert order["reason"] == "unknown-product"
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 def test_only_its_customer_and_staff_find_an_order(

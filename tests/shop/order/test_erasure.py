@@ -25,7 +25,7 @@ def test_erasure_removes_the_address_everywhere_and_keeps_the_amounts(
     erasure = read_json(customer.http("order").delete("/v1/customers/me", headers=WAIT))
 
     assert erasure["status"] == "completed"
-    assert staff.get_effects(order_id) == ONE_UNIT_SOLD
+    assert staff.audit_order(order_id) == ONE_UNIT_SOLD
     assert staff.get_order(order_id)["ship_to"] is None
 
     history = read_json(staff.http("order").get(f"/v1/orders/{order_id}/history"))

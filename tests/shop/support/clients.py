@@ -182,12 +182,13 @@ class Staff(User):
         assert shipment, f"{order_id} has no shipment"
         read_json(self.http("shipping").post(f"/v1/shipments/{shipment['shipment_id']}/dispatch"))
 
-    def get_effects(self, order_id: str) -> Effects:
-        """Wait until the system has settled, and return an order's effects.
+    def audit_order(self, order_id: str) -> Effects:
+        """Wait until the system has settled and passes the audit, and return an order's effects.
 
         The order must be the only one of its customer and of its first product.
         """
-        self._system.wait_until_settled()
+        self._system.audit()
+
         order = self.get_order(order_id)
         product = self.get_product(order["lines"][0]["sku"])
         shipment = self.find_shipment(order_id)

@@ -42,7 +42,7 @@ def test_two_phase_commit_shows_nothing_until_it_commits(
     with order_being_charged(system, customer, body) as order_id:
         assert staff.get_product(sku)["on_hand"] == STOCK
 
-    assert staff.get_effects(order_id).units_sold == 1
+    assert staff.audit_order(order_id).units_sold == 1
 
 
 @pytest.mark.parametrize("mode", HOLDING_MODES)
@@ -63,7 +63,7 @@ def test_card_that_needs_a_confirmation_is_rejected(
     order = customer.order(order_body(sku, mode=mode, card="tok_3ds"))
 
     assert order["reason"] == "confirmation-required"
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 def test_naive_mode_is_turned_off(customer: Customer, sku: str) -> None:
