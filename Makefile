@@ -87,6 +87,8 @@ EXAMPLE := $(VENV)/example
 SOURCES := $(wildcard libs services lab examples proto docs/builder tests)
 # The arguments with which a user selects tests.
 SELECTION = $(filter tests tests/% ./tests% $(CURDIR)/% -k%,$(subst ',,$(subst ",,$(ARGS))))
+# The tests that `dockyard new service` writes.
+GENERATED_TESTS := $(wildcard tests/test_*.py)
 # Another Python or platform brings new warnings, which must not fail `make test`. CI passes `WARNINGS=` to fail on them.
 WARNINGS := -W ignore
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
@@ -138,7 +140,7 @@ check: lint arch types ## Check formatting, lint rules, import contracts and typ
 test: $(STAMP) ## Run the unit tests, and a test of each guarantee and pattern on real PostgreSQL and Redis
 	@trap 'echo; echo "This was a part of the tests. To run all that CI runs: make ci"' EXIT; \
 	  $(BIN)/python -m pytest --numprocesses auto --dist loadgroup --no-loadscope-reorder -m 'not sweep' $(WARNINGS) \
-	  --hypothesis-seed=$${DOCKYARD_SEED:-0} $(if $(SELECTION),,$$(grep -o '^tests/[^ ]*' tests/quick.txt)) $(ARGS)
+	  --hypothesis-seed=$${DOCKYARD_SEED:-0} $(if $(SELECTION),,$$(grep -o '^tests/[^ ]*' tests/quick.txt) $(GENERATED_TESTS)) $(ARGS)
 
 .PHONY: docs
 docs: $(DOCS_TOOLS) ## Build the documentation site into build/site, and check its links
