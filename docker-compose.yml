@@ -11,6 +11,8 @@
 #
 # `--profile observability` adds metrics. `--scale NAME=3` runs three replicas of a service behind the gateway.
 
+name: dockyard
+
 x-service: &service
   image: &service-image ${DOCKYARD_IMAGE:-dockyard}:${DOCKYARD_VERSION:-local}
   pull_policy: never
