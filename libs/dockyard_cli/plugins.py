@@ -49,6 +49,7 @@ class Plugin:
             it: the object itself, or a text such as "49.99 EUR".
         participant_guide: The path of the system's own guide to adding a participant. `dockyard new service` points to
             it instead of printing a step.
+        generators: Names Typer command functions that become subcommands of `dockyard new`.
         database_cluster: Names a subclass of `dockyard_cli.local.database_cluster.DatabaseCluster`, which runs the
             servers of `dockyard up --ha`. That interface is not public, and may change.
     """
@@ -62,6 +63,7 @@ class Plugin:
     database_cluster: str = ""
     format_object: str = ""
     participant_guide: str = ""
+    generators: Sequence[str] = ()
 
     def to_display(self, value: Any) -> Any:
         """Return a JSON value with `format_object` applied to each object in it."""

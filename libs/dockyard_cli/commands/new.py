@@ -4,6 +4,7 @@ import os
 import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Annotated
 
 import typer
@@ -21,13 +22,17 @@ from dockyard_cli.generator.service import (
     describe_step,
 )
 from dockyard_cli.options_and_output import JsonOption, print_line, print_result, print_wrapped
-from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, require_file
+from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, find_file, require_file
 
 
 def register(app: typer.Typer) -> None:
     new = typer.Typer(help="Generate a project or a service.", no_args_is_help=True)
     new.command()(project)
     new.command()(service)
+    if find_file():
+        for generator in System.find().load_plugin().generators:
+            new.command()(resolve_name(generator))
+
     app.add_typer(new, name="new")
     app.command()(vendor)
 
@@ -66,7 +71,7 @@ def project(
         f"    cd {shlex.quote(str(directory))} && {command}",
     ]
     result = {"directory": str(directory.resolve()), "files": [*map(str, files)]}
-    _print_lines(result, as_json, lines)
+    print_lines(result, as_json, lines)
 
 
 def service(
@@ -133,7 +138,7 @@ def service(
         "step": step,
         "guide": guide or None,
     }
-    _print_lines(result, as_json, lines)
+    print_lines(result, as_json, lines)
 
 
 def _describe_next_steps(name: str, caller: str, step: SagaStepEdit | None) -> Iterator[str]:
@@ -166,7 +171,7 @@ def vendor(as_json: JsonOption = False) -> None:
     print_result({"wheel": str(wheel)}, as_json, lambda: message)
 
 
-def _print_lines(result: object, as_json: bool, lines: Iterable[str]) -> None:
+def print_lines(result: object, as_json: bool, lines: Iterable[str]) -> None:
     """Print a result. Its indented lines are code, and are not wrapped, so that they can be copied."""
     if as_json:
         print_result(result, as_json, str)

@@ -3,6 +3,7 @@
 import shutil
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from dockyard_cli.deployment import apply_changes, find_changes
@@ -29,6 +30,14 @@ def create_project(directory: Path, framework: Framework, *, samples: bool = Tru
         GeneratorError: If the directory is not empty.
         HostEnvironmentError: If a file cannot be written.
     """
+    name = default_name(directory.resolve())
+    return create_directory(
+        directory, lambda root: _write_project(root, name, framework, samples=samples)
+    )
+
+
+def create_directory(directory: Path, write: Callable[[Path], None]) -> list[Path]:
+    """Fill a new or empty directory with the files that `write` puts into a temporary one, or with none if it fails."""
     root = directory.resolve()
     if root.exists() and not _is_empty_directory(root):
         raise GeneratorError(f"{root} is not an empty directory: choose another")
@@ -36,7 +45,7 @@ def create_project(directory: Path, framework: Framework, *, samples: bool = Tru
     # The project is built elsewhere first, so that all its files are known before one is written.
     with tempfile.TemporaryDirectory(prefix="dockyard-project-") as temporary:
         staging = Path(temporary).resolve()
-        _write_project(staging, default_name(root), framework, samples=samples)
+        write(staging)
         staged = {
             root / path.relative_to(staging): path
             for path in sorted(staging.rglob("*"))
@@ -57,19 +66,19 @@ def _is_empty_directory(path: Path) -> bool:
     return path.is_dir() and all(entry.name.startswith(".") for entry in path.iterdir())
 
 
-def _write_project(root: Path, name: str, framework: Framework, *, samples: bool) -> None:
+def render_project(name: str, framework: Framework, *, samples: bool) -> dict[Path, str]:
+    """Return the files that every project has, such as its Makefile, by their paths within it."""
     python_version = f"{sys.version_info.major}.{sys.version_info.minor}"
-    values = {
-        "name": name,
-        "framework": framework,
-        "python_version": python_version,
-        "samples": samples,
-    }
+    return render_directory(
+        "project", name=name, framework=framework, python_version=python_version, samples=samples
+    )
 
+
+def _write_project(root: Path, name: str, framework: Framework, *, samples: bool) -> None:
+    texts = render_project(name, framework, samples=samples)
     # The directory `empty` has a test too, because pytest and mypy fail in a project without one.
-    for directory in ("project", "sample" if samples else "empty"):
-        texts = render_directory(directory, **values)
-        write_files({root / path: text for path, text in texts.items()})
+    texts |= render_directory("sample" if samples else "empty", name=name)
+    write_files({root / path: text for path, text in texts.items()})
     write_files(framework.create_files(root))
 
     # No sample service sheds load, so there is no need to import them.
