@@ -32,6 +32,7 @@ plugin = replace(
             ),
         ],
     },
+    generators=["lab.commands.new_shop:shop"],
     playground="lab.playground.page:playground",
     database_cluster="lab.servers.patroni:PatroniCluster",
 )

@@ -86,7 +86,7 @@ def register(app: typer.Typer) -> None:
     app.add_typer(orders, name="order")
 
 
-def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
+def place(  # noqa: PLR0913, PLR0917  (one parameter per CLI option)
     home: HomeOption,
     lines: Annotated[
         list[str], typer.Argument(help="One or more order lines as SKU=QUANTITY, such as lamp=2.")

@@ -1,7 +1,4 @@
-"""The sample catalogue and carriers that `dockyard seed` loads.
-
-The ids differ from those of the load generator, so the demo and the benchmarks never overwrite them.
-"""
+"""The sample catalogue and carriers that `dockyard seed` loads."""
 
 from dataclasses import dataclass
 from typing import Any

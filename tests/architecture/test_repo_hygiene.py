@@ -28,6 +28,11 @@ LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*
 MENTION = re.compile(
     r"`(?P<path>(?:libs|services|lab|examples|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
 )
+PAGES_ABOUT_A_NEW_SHOP = (
+    "add-a-checkout-participant.md",
+    "remove-parts-of-the-shop.md",
+    "use-the-shop-as-a-template.md",
+)
 
 
 def markdown_pages() -> Iterator[tuple[Path, str]]:
@@ -200,16 +205,17 @@ def test_documents_have_no_broken_links() -> None:
 def test_documents_name_files_and_functions_that_exist() -> None:
     wrong = []
     for path, text in markdown_pages():
+        # tests/template/test_new_shop.py looks for these pages' files in a new shop.
+        if path.name in PAGES_ABOUT_A_NEW_SHOP:
+            continue
+
         # The caption of a copy names a file in the reader's project.
         for match in MENTION.finditer(FILE_COPY.sub("", text)):
             target = ROOT / match["path"]
             known = target.exists() and (
                 not match["name"] or match["name"] in defined_names(target)
             )
-            is_generated = (
-                path.name == "add-a-checkout-participant.md" and "packing" in match["path"]
-            )
-            if not (known or is_generated):
+            if not known:
                 wrong.append(f"{path.relative_to(ROOT)}: {match[0]}")
     assert wrong == []
 

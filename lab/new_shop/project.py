@@ -1,0 +1,159 @@
+"""Generation of a new shop: the files of `dockyard new project`, the shop's own, and all that is derived from them."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tomllib
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+import tomlkit
+
+from dockyard_cli import System
+from dockyard_cli.errors import HostEnvironmentError
+from dockyard_cli.generator.files import write_files
+from dockyard_cli.generator.framework import PINS, Framework
+from dockyard_cli.generator.project import create_directory, render_project
+from lab.new_shop.names import apply_name, check_shop_name
+from lab.new_shop.sources import find_sources, move, read_source
+
+REPOSITORY = Path(__file__).parents[2]
+README = Path(__file__).with_name("README.md.in")
+TOOLS = ("grpc_tools", "mypy_protobuf", "ruff")
+KAFKA_CLIENT = "confluent-kafka"
+# The Cassandra driver lacks wheels for some platforms, so a project adds it when it needs it.
+LEFT_OUT_PINS = ("geomet", "scylla-driver")
+PIN = re.compile(r"^(?P<name>[\w.-]+)==.*\n(?: +--hash=.*\n)+", re.MULTILINE)
+UNTYPED_PACKAGES = """
+# These packages have no type information.
+[[tool.mypy.overrides]]
+module = ["asyncpg.*", "cassandra.*", "google.rpc.*"]
+ignore_missing_imports = true
+"""
+IMAGES_TARGET = """
+.PHONY: images
+images: ## Build the image of the services and the image of the `dockyard` command
+\tdeploy/images
+"""
+
+
+def create_shop(directory: Path, name: str) -> list[Path]:
+    """Write a project with a copy of the shop, and return the paths of its files. After an error, nothing has changed.
+
+    Raises:
+        GeneratorError: If the name cannot be used, or the directory is not empty.
+        HostEnvironmentError: If a development tool is missing or fails, or a file cannot be written.
+    """
+    check_shop_name(name, System.find(REPOSITORY))
+    if not all(map(find_spec, TOOLS)):
+        raise HostEnvironmentError(
+            "a new shop needs ruff and the protobuf compiler: run `make setup` in Dockyard's repository"
+        )
+
+    def write(root: Path) -> None:
+        _write_project_files(root, name)
+        _copy_shop(root, name)
+        _generate_files(root)
+
+    return create_directory(directory, write)
+
+
+def _write_project_files(root: Path, name: str) -> None:
+    """Write the files of `dockyard new project`, adapted to the shop."""
+    framework = Framework.vendored()
+    rendered = render_project(name, framework, samples=False)
+    texts = {path.as_posix(): text for path, text in rendered.items()}
+
+    # The contracts are in the shop's shared package.
+    del texts["services/contracts/__init__.py"]
+    texts["AGENTS.md"] = texts["AGENTS.md"].replace("services/contracts/", f"services/{name}/")
+
+    readme = apply_name(README.read_text(encoding="utf-8"), README, name)
+    upgrading = texts["README.md"][texts["README.md"].index("\n## Upgrade the framework") :]
+    texts["README.md"] = readme + upgrading
+
+    texts["Makefile"] += IMAGES_TARGET
+    texts["pyproject.toml"] = _configure_tools(texts["pyproject.toml"])
+    texts["requirements.in"] += _list_requirements()
+    texts["requirements.txt"] += _list_pins()
+
+    write_files({root / path: text for path, text in texts.items()})
+    write_files(framework.create_files(root))
+
+
+def _configure_tools(pyproject: str) -> str:
+    document = tomlkit.parse(pyproject)
+    tools: Any = document["tool"]
+
+    # The tests import `tests.support`, and several of their directories have files of the same name.
+    tools["pytest"]["ini_options"]["pythonpath"] = [".", "services"]
+    tools["pytest"]["ini_options"]["addopts"] = ["--import-mode=importlib"]
+    tools["ruff"]["src"] = [".", "services"]
+
+    # The shop is written for these exceptions: `assert a and b`, and characters such as ×.
+    tools["ruff"]["lint"]["ignore"] = ["PT018", "RUF001", "RUF002", "RUF003"]
+
+    return tomlkit.dumps(document) + UNTYPED_PACKAGES
+
+
+def _list_requirements() -> str:
+    pyproject = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))
+    requirements = [*pyproject["project"]["dependencies"], KAFKA_CLIENT]
+    return "".join(f"{requirement}\n" for requirement in requirements)
+
+
+def _list_pins() -> str:
+    """Return the versions and hashes of this repository's image, except those that the project has in `vendor`."""
+    vendored = PIN.findall((PINS / "runtime.txt").read_text(encoding="utf-8"))
+    pins = PIN.finditer((REPOSITORY / "requirements/runtime-kafka.txt").read_text(encoding="utf-8"))
+    return "".join(pin[0] for pin in pins if pin["name"] not in (*vendored, *LEFT_OUT_PINS))
+
+
+def _copy_shop(root: Path, name: str) -> None:
+    sources = {*find_sources(REPOSITORY)}
+    for source in sources:
+        # A path has the name in the same places as a path in a document.
+        target = root / apply_name(move(source.as_posix()), README, name)
+        text = apply_name(read_source(REPOSITORY, source, sources), source, name)
+
+        write_files({target: text})
+        shutil.copymode(REPOSITORY / source, target)
+
+
+def _generate_files(root: Path) -> None:
+    """Compile the stubs, format the code, and write the snapshot of the contracts and the deployment files."""
+    proto_files = sorted(str(path.relative_to(root)) for path in root.glob("proto/**/*.proto"))
+    outputs = (
+        "--python_out=services",
+        "--grpc_python_out=services",
+        "--mypy_out=quiet:services",
+        "--mypy_grpc_out=quiet:services",
+    )
+    _run(root, "grpc_tools.protoc", "-Iproto", *outputs, *proto_files)
+
+    _run(root, "ruff", "check", "--no-cache", "--fix-only", ".")
+    _run(root, "ruff", "format", "--no-cache", ".")
+
+    _run(root, "dockyard_cli", "check", "--accept", "--no-database")
+    _run(root, "dockyard_cli", "deploy", "generate")
+
+
+def _run(root: Path, module: str, *arguments: str) -> None:
+    """Run a Python module in the new project. Raises `HostEnvironmentError` if it fails."""
+    # A variable such as DOCKYARD_SYSTEM or DOCKYARD_KAFKA_SERVERS would change the result.
+    environ = {key: value for key, value in os.environ.items() if not key.startswith("DOCKYARD_")}
+    environ["PYTHONDONTWRITEBYTECODE"] = "1"
+    # protoc looks for its plugins on the PATH, and the virtual environment need not be active.
+    environ["PATH"] = os.pathsep.join((sysconfig.get_path("scripts"), environ.get("PATH", "")))
+
+    command = [sys.executable, "-P", "-m", module, *arguments]
+    result = subprocess.run(
+        command, cwd=root, env=environ, capture_output=True, text=True, check=False
+    )
+    if result.returncode:
+        output = (result.stderr or result.stdout).strip()
+        raise HostEnvironmentError(f"{module} failed in the new project: {output}")
