@@ -225,7 +225,7 @@ SLOW_STAGES = (
     ),
     Stage(
         "template",
-        "A fresh copy of the shop gets a field and a participant, and loses the lab, the cart, Kafka and four modes",
+        "A new shop passes its CI, also with a new field and participant, and without the cart, Kafka and four modes",
         f"{PYTEST} --verbose tests/template/template_checks.py",
         (CURL,),
         timeout_minutes=60,

@@ -1,15 +1,20 @@
-"""The guides to changing a copy of the shop, as steps that a test can follow.
+"""The guides to changing a new shop, as steps that a test can follow.
 
 A `sh` block is a script. The first line of any other block is a comment with a path: a `python` block is that file's
 new content, and a `diff` block edits it.
 """
 
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.architecture.source_files import ROOT
+
+TEMPLATE_GUIDE = ROOT / "docs/how-to/use-the-shop-as-a-template.md"
+# The paths of a project's own copies, which have its name.
+FIELD_GUIDE = "docs/how-to/add-a-field-to-an-order.md"
+PARTICIPANT_GUIDE = "docs/how-to/add-a-checkout-participant.md"
+REMOVAL_GUIDE = "docs/how-to/remove-parts-of-the-shop.md"
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
@@ -47,16 +52,12 @@ class Step:
         file.write_text(self.edit(file.read_text() if file.exists() else ""))
 
 
-def read_steps(page: str) -> Iterator[Step]:
-    for section in (ROOT / "docs/how-to" / page).read_text().split("\n## "):
-        heading = section.partition("\n")[0].removeprefix("# ")
-        for language, code in BLOCK.findall(section):
-            yield Step(heading, language, code)
-
-
-FIELD_GUIDE = list(read_steps("add-a-field-to-an-order.md"))
-PARTICIPANT_GUIDE = list(read_steps("add-a-checkout-participant.md"))
-TEMPLATE_GUIDE = list(read_steps("use-the-shop-as-a-template.md"))
+def read_steps(page: Path) -> list[Step]:
+    return [
+        Step(section.partition("\n")[0].removeprefix("# "), language, code)
+        for section in page.read_text().split("\n## ")
+        for language, code in BLOCK.findall(section)
+    ]
 
 
 def select(guide: list[Step], *headings: str) -> list[Step]:

@@ -1,121 +1,93 @@
-"""Tests of the packing service's part in a checkout. They run only in a copy of the repository that has the service."""
+"""Tests of the packing service's part in a checkout. The stage `template` runs them in a new shop that has the service.
 
-from collections.abc import Iterator
-from dataclasses import replace
+The order service must allow every mode. The last test leaves a violation, so no other file may share the system.
+"""
 
 import pytest
 
-from tests.conftest import PlatformFactory
-from tests.e2e.platform_client import UNSERVED_ADDRESS
-from tests.e2e.trace_collector import LocalTraceCollector, collecting
-from tests.integration.coordination.conftest import open_harness
-from tests.integration.coordination.harness import SAFE_COORDINATIONS, CoordinationHarness
-from tests.support.shop_parts import NAIVE
-from tests.support.waiting import eventually
+from dockyard.testing import RunningSystem
+from tests.shop.support.clients import (
+    NO_EFFECTS,
+    UNSERVED_ZONE,
+    Customer,
+    Staff,
+    order_body,
+    read_json,
+)
+from tests.shop.support.settings import MODES
 
-COORDINATIONS = (*SAFE_COORDINATIONS, NAIVE)
-
-
-@pytest.fixture(scope="module")
-def collector() -> Iterator[LocalTraceCollector]:
-    with collecting() as collector:
-        yield collector
+NAIVE = "naive"
 
 
-@pytest.fixture(scope="module")
-def harness(
-    start_platform: PlatformFactory, collector: LocalTraceCollector
-) -> Iterator[CoordinationHarness]:
-    with open_harness(start_platform, otlp_endpoint=collector.endpoint) as harness:
-        yield harness
+def find_reservations(system: RunningSystem, order_id: str) -> list[tuple[str, int, str]]:
+    system.wait_until_settled()
+    query = "SELECT item, quantity, status FROM reservations WHERE transaction_id = :order_id"
+    rows = system.query("packing", query, order_id=order_id)
+    return [(row.item, row.quantity, row.status) for row in rows]
 
 
-def reservations(harness: CoordinationHarness, order_id: str) -> list[tuple[int, str]]:
-    return harness.rows(
-        "packing", "SELECT quantity, status FROM reservations WHERE transaction_id = $1", order_id
-    )
-
-
-def packing_entries(harness: CoordinationHarness, order_id: str) -> list[str]:
-    return [
-        entry["description"]
-        for entry in harness.timeline(order_id)["entries"]
-        if entry["service"] == "packing"
-    ]
-
-
-@pytest.mark.parametrize("coordination", COORDINATIONS)
+@pytest.mark.parametrize("mode", [*MODES, NAIVE])
 def test_a_confirmed_order_is_reserved_until_it_is_cancelled(
-    coordination: str, harness: CoordinationHarness, collector: LocalTraceCollector
+    system: RunningSystem, customer: Customer, sku: str, mode: str
 ) -> None:
-    order_id = harness.place_and_wait(harness.make_request(coordination, lines={"lamp": 3}))[
-        "order_id"
-    ]
-    harness.check(coordination, order_id)
-    assert reservations(harness, order_id) == [(3, "confirmed")]
-    assert packing_entries(harness, order_id)
-    trace_id = harness.timeline(order_id)["trace_id"]
+    order_id = customer.order(order_body(sku, quantity=3, mode=mode))["order_id"]
 
-    def is_traced() -> None:
-        assert "packing" in {span.service for span in collector.spans(trace_id)}
+    assert find_reservations(system, order_id) == [("parcel", 3, "confirmed")]
+    timeline = read_json(customer.http("order").get(f"/v1/orders/{order_id}/timeline"))
+    assert "packing" in {entry["service"] for entry in timeline["entries"]}
+    system.audit()
 
-    eventually(is_traced)
-
-    harness.cancel(order_id)
-    harness.wait_for_status(order_id, "cancelled")
-    assert reservations(harness, order_id) == [(3, "cancelled")]
+    assert read_json(customer.cancel(order_id))["status"] == "cancelled"
+    assert find_reservations(system, order_id) == [("parcel", 3, "cancelled")]
 
 
-@pytest.mark.parametrize("coordination", COORDINATIONS)
-def test_the_new_field_reaches_packing(coordination: str, harness: CoordinationHarness) -> None:
-    request = harness.make_request(coordination)
-    order_id = harness.place_and_wait(replace(request, body={**request.body, "is_gift": True}))[
-        "order_id"
-    ]
+@pytest.mark.parametrize("mode", [*MODES, NAIVE])
+def test_the_new_field_reaches_packing(
+    system: RunningSystem, customer: Customer, sku: str, mode: str
+) -> None:
+    order = customer.order(order_body(sku, mode=mode) | {"is_gift": True})
 
-    harness.check(coordination, order_id)
-    items = harness.rows(
-        "packing", "SELECT item FROM reservations WHERE transaction_id = $1", order_id
-    )
-    assert items == [("gift-box",)]
+    assert find_reservations(system, order["order_id"]) == [("gift-box", 1, "confirmed")]
+    system.audit()
 
 
-@pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
-def test_packing_can_reject_an_order(coordination: str, harness: CoordinationHarness) -> None:
-    order = harness.place_and_wait(
-        harness.make_request(coordination, lines={"lamp": 60, "rope": 60})
-    )
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.usefixtures("sku")
+def test_packing_can_reject_an_order(
+    system: RunningSystem, customer: Customer, staff: Staff, mode: str
+) -> None:
+    sku = staff.add_product(on_hand=200)
 
-    assert (order["status"], order["reason"]) == ("rejected", "not-available")
-    harness.check(coordination, order["order_id"])
-    assert reservations(harness, order["order_id"]) == []
+    order = customer.order(order_body(sku, quantity=101, mode=mode))
+
+    assert order["status"] == "rejected"
+    assert order["reason"] == "not-available"
+    assert find_reservations(system, order["order_id"]) == []
+    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
+    system.audit()
 
 
-@pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
+@pytest.mark.parametrize("mode", MODES)
 def test_a_later_rejection_compensates_the_reservation(
-    coordination: str, harness: CoordinationHarness
+    system: RunningSystem, customer: Customer, sku: str, mode: str
 ) -> None:
-    order = harness.place_and_wait(
-        harness.make_request(coordination, lines={"lamp": 3}, ship_to=UNSERVED_ADDRESS)
-    )
+    order = customer.order(order_body(sku, quantity=3, zone=UNSERVED_ZONE, mode=mode))
 
-    assert (order["status"], order["reason"]) == ("rejected", "zone-not-served")
-    harness.check(coordination, order["order_id"])
+    assert order["reason"] == "zone-not-served"
     # A prepared transaction that is rolled back leaves no row.
-    assert reservations(harness, order["order_id"]) == (
-        [] if coordination == "twophase" else [(3, "cancelled")]
-    )
+    expected = [] if mode == "twophase" else [("parcel", 3, "cancelled")]
+    assert find_reservations(system, order["order_id"]) == expected
+    system.audit()
 
 
 def test_the_audit_reports_the_reservation_that_a_naive_checkout_leaves(
-    harness: CoordinationHarness,
+    system: RunningSystem, customer: Customer, sku: str
 ) -> None:
-    order_id = harness.place_and_wait(
-        harness.make_request(NAIVE, lines={"lamp": 1}, ship_to=UNSERVED_ADDRESS)
-    )["order_id"]
+    order = customer.order(order_body(sku, zone=UNSERVED_ZONE, mode=NAIVE))
 
-    assert reservations(harness, order_id) == [(1, "confirmed")]
-    assert (
-        "step-not-compensated",
-        "the order is rejected, but reserve-packing is applied in packing",
-    ) in [(violation.rule, violation.message) for violation in harness.violations([order_id])]
+    assert find_reservations(system, order["order_id"]) == [("parcel", 1, "confirmed")]
+    violation = (
+        "step-not-compensated: .*: the order is rejected, but reserve-packing is applied in packing"
+    )
+    with pytest.raises(pytest.fail.Exception, match=violation):
+        system.audit()
