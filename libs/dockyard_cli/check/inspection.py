@@ -42,6 +42,10 @@ class InspectionReport(msgspec.Struct, frozen=True):
     declaration_problems: list[CheckFinding]
 
 
+# msgspec analyses a type at its first use, and can crash the process if two threads do that at once.
+REPORT_DECODER = msgspec.json.Decoder(InspectionReport)
+
+
 class SystemInspection(NamedTuple):
     """A system's current contracts, and the problems that accepting them does not solve."""
 
@@ -94,7 +98,7 @@ def _run_child(task: InspectionTask) -> InspectionReport:
 
     for line in child.stdout.splitlines():
         if line.startswith(REPORT_MARKER):
-            return msgspec.json.decode(line.removeprefix(REPORT_MARKER), type=InspectionReport)
+            return REPORT_DECODER.decode(line.removeprefix(REPORT_MARKER))
 
     errors = child.stderr.decode(errors="replace").strip().splitlines()
     reason = errors[-1] if errors else f"its process ended with code {child.returncode}"
