@@ -63,8 +63,7 @@ def test_packing_can_reject_an_order(
     assert order["status"] == "rejected"
     assert order["reason"] == "not-available"
     assert find_reservations(system, order["order_id"]) == []
-    assert staff.get_effects(order["order_id"]) == NO_EFFECTS
-    system.audit()
+    assert staff.audit_order(order["order_id"]) == NO_EFFECTS
 
 
 @pytest.mark.parametrize("mode", MODES)
