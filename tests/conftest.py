@@ -43,7 +43,6 @@ from tests.support import (
 from tests.support.postgres_servers import running_postgres, server_directory
 from tests.support.quick_tests import QUICK_TESTS, selects
 from tests.support.server_processes import start_redis, stop_redis
-from tests.support.shop_parts import needs_removed_part
 from tests.support.shop_system import LIFTED_ORDER_LIMITS, SHOP
 from tests.support.temp_databases import TempDatabaseManager
 
@@ -213,15 +212,14 @@ def pytest_pycollect_makeitem(name: str) -> Generator[None, Any, Any]:
     return cases
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Sort the tests, mark the quick ones, and keep those of a file in one process, where they share its fixtures."""
 
     def rank(item: pytest.Item) -> int:
         ranks = (index for index, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
         return next(ranks, len(LONGEST_FIRST))
 
-    config.hook.pytest_deselected(items=[item for item in items if needs_removed_part(item)])
-    items[:] = sorted((item for item in items if not needs_removed_part(item)), key=rank)
+    items.sort(key=rank)
 
     for item in items:
         if any(selects(name, item.nodeid) for name in QUICK_TESTS):

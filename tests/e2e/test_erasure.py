@@ -30,9 +30,9 @@ from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.support.checkout_event_helpers import make_event
+from tests.support.coordination_modes import ALL_MODES, CHOREOGRAPHED
 from tests.support.event_delivery import insert_into_outbox
 from tests.support.running_service import rows
-from tests.support.shop_parts import ALL_MODES, CHOREOGRAPHED, HAS_CART, remaining
 from tests.support.shop_system import SHOP
 from tests.support.shop_topics import get_choreography
 from tests.support.stored_text import keys_with, tables_with
@@ -42,7 +42,7 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.xdist_group("erasure")
 
 # The mode that spreads the address furthest.
-WIDEST_MODE = remaining(CHOREOGRAPHED, ORCHESTRATED)[0]
+WIDEST_MODE = CHOREOGRAPHED
 OPERATOR_REASON: dict[str, Any] = {
     "justification": "a test",
     "evidence": "the order has no shipment",
@@ -87,11 +87,10 @@ class Customer:
         self.shop.post(
             "payment", "/v1/accounts", {"account_id": self.id, "name": self.marker}
         ).raise_for_status()
-        if HAS_CART:
-            edits = {"edits": [{"device": self.marker, "seen": {}, "sku": "lamp", "quantity": 1}]}
-            self.shop.post(
-                "cart", "/v1/carts/home/edits", edits, **self.shop.user(self.id)
-            ).raise_for_status()
+        edits = {"edits": [{"device": self.marker, "seen": {}, "sku": "lamp", "quantity": 1}]}
+        self.shop.post(
+            "cart", "/v1/carts/home/edits", edits, **self.shop.user(self.id)
+        ).raise_for_status()
 
     def erase(self, wait: int = 0) -> dict[str, Any]:
         headers = self.shop.user(self.id) | {"Prefer": f"wait={wait}"}
@@ -207,7 +206,6 @@ def place_failing_orders(customer: Customer, system: RunningSystem) -> str:
     return str(closed)
 
 
-@pytest.mark.needs(CHOREOGRAPHED)
 def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     shop: PlatformClient, system: RunningSystem, spans: LocalTraceCollector
 ) -> None:
@@ -226,7 +224,7 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
         "order.order_view",
         "shipping.shipments",
         "payment.accounts",
-        *(["cart.carts"] if HAS_CART else []),
+        "cart.carts",
     }
     assert ada.places() >= tables | {"shipping.dockyard.jobs"}
 
@@ -320,11 +318,7 @@ CRASHES = [
     *(("order", f"saga.{when}-{event}") for event in SAGA_EVENTS for when in ("before", "after")),
     *((name, point) for name in ("order", *PARTICIPANTS) for point in erasure_failpoints(name)),
     *(("cart", f"consumer.{when}-commit:cart-erasures") for when in ("before", "after")),
-    *(
-        ("order", f"consumer.{when}-commit:order-erasures")
-        for when in ("before", "after")
-        if HAS_CART
-    ),
+    *(("order", f"consumer.{when}-commit:order-erasures") for when in ("before", "after")),
 ]
 
 

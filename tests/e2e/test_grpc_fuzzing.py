@@ -3,7 +3,6 @@
 import os
 from collections import Counter
 from collections.abc import Iterator
-from importlib import import_module
 from random import Random  # noqa: TID251  # seeded, so runs are reproducible
 from typing import Any
 
@@ -16,13 +15,13 @@ from dockyard_cli.commands.call import ReflectionClient
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.system import HOST
 from shop.actions import BOOK_SHIPMENT, CHARGE, DEDUCT_STOCK
+from shop.cart.v1 import cart_pb2
 from shop.inventory.v1 import inventory_pb2
 from shop.order.v1 import erasure_pb2, order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
 from shop.shipping.v1 import shipping_pb2
 from tests.e2e.platform_client import full_access_headers
 from tests.e2e.random_protobuf_messages import GARBAGE, random_message
-from tests.support.shop_parts import HAS_CART
 
 pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("fuzz-platform")]
 
@@ -34,7 +33,7 @@ CONTRACTS = {
     "inventory": (inventory_pb2, participant_pb2),
     "payment": (payment_pb2, participant_pb2),
     "shipping": (shipping_pb2, participant_pb2),
-    **({"cart": (import_module("shop.cart.v1.cart_pb2"),)} if HAS_CART else {}),
+    "cart": (cart_pb2,),
 }
 INTERNAL_METHOD_PREFIXES = ("dockyard.v1.ParticipantService/", "dockyard.v1.CoordinatorService/")
 # DEADLINE_EXCEEDED is allowed because a request can specify a long wait. UNAUTHENTICATED and PERMISSION_DENIED are not,

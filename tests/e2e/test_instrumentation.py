@@ -34,7 +34,7 @@ from tests.integration.local.test_platform_cli import (
     clean_environ,
     run_cli,
 )
-from tests.support.shop_parts import ALL_MODES, remaining
+from tests.support.coordination_modes import ALL_MODES
 from tests.support.shop_system import SHOP
 
 ROOT = Path(__file__).parents[2]
@@ -151,9 +151,9 @@ def test_an_order_is_one_trace_in_every_mode_with_the_provider_of_the_launcher(
 
         with start_platform(options, spawn=True) as platform, open_shop(platform) as shop:
             orders = {}
-            for mode in remaining(*expected):
+            for mode, expected_paths in expected.items():
                 trace_id, order_id = place(shop, mode)
-                wait_for_trace(collector, trace_id, expected[mode])
+                wait_for_trace(collector, trace_id, expected_paths)
                 orders[order_id] = trace_id
 
             grpc_trace_id, _ = place_over_grpc(shop)

@@ -16,7 +16,6 @@ from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.hostile_requests import BODIES, TEXTS, RawRequest, documented_requests
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
-from tests.support.shop_parts import HAS_CART
 
 
 @pytest.fixture(scope="module")
@@ -30,8 +29,7 @@ def shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
         "DOCKYARD_ORDER_WATCH_SECONDS": "0.2",
         "DOCKYARD_ORDER_READ_YOUR_WRITES_TIMEOUT_SECONDS": "1",
     }
-    if HAS_CART:
-        environ["cart"] |= {"DOCKYARD_CART_RATE_LIMIT_EDITS_PER_10S": "100000"}
+    environ["cart"] |= {"DOCKYARD_CART_RATE_LIMIT_EDITS_PER_10S": "100000"}
     with (
         start_platform(PlatformOptions(environ=environ, console=True)) as platform,
         open_shop(platform) as client,
@@ -92,7 +90,6 @@ def test_a_service_refuses_malformed_input(
     assert find_failures(url, requests) == []
 
 
-@pytest.mark.needs("cart")
 def test_a_checkout_does_not_forward_a_malformed_authorization_header(shop: PlatformClient) -> None:
     user, edit = shop.user("alan"), {"device": "phone", "seen": {}, "sku": "lamp", "quantity": 1}
     shop.post("cart", "/v1/carts/home/edits", {"edits": [edit]}, **user).raise_for_status()

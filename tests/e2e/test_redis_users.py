@@ -52,7 +52,6 @@ def is_allowed(client: Redis, *command: object) -> bool:
     return True
 
 
-@pytest.mark.needs("cart")
 def test_the_cart_cannot_set_a_price(platform: LocalPlatform, shop: PlatformClient) -> None:
     key = f"{platform.redis_namespace}:stream:{stream_for('catalogue', 'inventory', 'lamp')}"
     product = ProductListed(

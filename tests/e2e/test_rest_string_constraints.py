@@ -8,11 +8,10 @@ import pytest
 from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.openapi_examples import operations
 from tests.e2e.platform_client import PlatformClient, full_access_headers
-from tests.support.shop_parts import remaining
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 
-SERVICES = remaining("order", "payment", "inventory", "shipping", "cart")
+SERVICES = ("order", "payment", "inventory", "shipping", "cart")
 # These have their own parsers: positions, timestamps or versions, and the headers of RFC 7240 and RFC 9110.
 EXEMPT_PARAMETERS = {"Dockyard-After", "as_of", "Prefer", "prefer", "Accept", "accept"}
 HOSTILE_STRINGS = ("a%00b", "%1b%5B31m", "%ff", "%0a", "x" * 300)

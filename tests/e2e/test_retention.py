@@ -17,13 +17,12 @@ from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import PlatformClient
 from tests.support.running_service import rows
-from tests.support.shop_parts import remaining
 from tests.support.shop_system import SERVICES
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # Longer than an order takes on a busy machine.
 RETENTION_SECONDS = 10
-COORDINATION_MODES = remaining("orchestrated", "choreographed", "tcc", "twophase")
+COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
 CARDS = ("tok_ok", "tok_ok", "tok_declined", "tok_lost_response")
 PURGED_TABLES = {
     "order": (

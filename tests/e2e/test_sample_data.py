@@ -18,7 +18,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.e2e.platform_client import full_access_headers
 from tests.integration.local.test_platform_cli import run_cli, run_json
-from tests.support.shop_parts import ALL_MODES
+from tests.support.coordination_modes import ALL_MODES
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -84,7 +84,6 @@ def test_anyone_can_list_the_sample_products(seeded: LocalPlatform) -> None:
     assert second["next_page_token"] == ""
 
 
-@pytest.mark.needs("tcc")
 def test_order_place_prints_the_steps_that_tell_a_saga_from_tcc(seeded: LocalPlatform) -> None:
     saga, tcc = (
         place_as_text(seeded, "--zone AQ"),

@@ -23,7 +23,7 @@ from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
-from tests.support.shop_parts import ALL_MODES, CHOREOGRAPHED, HAS_CART, NAIVE, remaining
+from tests.support.coordination_modes import ALL_MODES, CHOREOGRAPHED, NAIVE
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -237,11 +237,9 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
         amount = {"minor_units": 100, "currency": "EUR"}
         body = {"account_id": "ada", "amount": amount, "card_token": f"tok_ok:{CARD}"}
         assert shop.post("payment", "/v1/payments", body).status_code == 201
-        if HAS_CART:
-            order_from_a_cart(shop)
+        order_from_a_cart(shop)
         pages = [
-            confirm_payment(shop, coordination)
-            for coordination in remaining("orchestrated", CHOREOGRAPHED)
+            confirm_payment(shop, coordination) for coordination in ("orchestrated", CHOREOGRAPHED)
         ]
         for order_id in order_ids:
             for path in ("orders/{}", "orders/{}/history", "orders/{}/timeline", "transactions/{}"):

@@ -24,7 +24,7 @@ from tests.e2e.conftest import open_shop
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.local.test_platform_cli import run_cli
-from tests.support.shop_parts import ALL_MODES
+from tests.support.coordination_modes import ALL_MODES
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("shared-platform")

@@ -60,7 +60,6 @@ async def fetch_all_pages(page: PageFetcher) -> list[str]:
     return result
 
 
-@pytest.mark.needs("naive")
 async def test_orders_are_paged_newest_first(make_database: DatabaseFactory) -> None:
     url = await seed_database(make_database, "order")
     headers = bearer("sam", "staff", "operator")

@@ -15,7 +15,6 @@ from pydantic.fields import FieldInfo
 from dockyard.kafka.settings import KafkaSettings
 from dockyard.settings import ServiceSettings, Settings
 from dockyard_cli.console.settings import ConsoleSettings
-from tests.support.shop_parts import CHOREOGRAPHED, REMOVED_PARTS
 from tests.support.shop_system import SHOP
 
 ROOT = Path(__file__).parents[2]
@@ -130,7 +129,5 @@ def test_every_setting_is_read() -> None:
         for path in (ROOT / top).rglob("*.py")
     ]
     fields = {name for settings in SERVICES.values() for name in settings.model_fields}
-    if CHOREOGRAPHED in REMOVED_PARTS:
-        fields.discard("choreography_deadline_seconds")
 
     assert {name for name in fields if not any(f".{name}" in source for source in sources)} == set()

@@ -22,7 +22,7 @@ from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, PrometheusClient, run_prometheus
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient
 from tests.integration.coordination.confirmations import WAITING_MODES
-from tests.support.shop_parts import ALL_MODES
+from tests.support.coordination_modes import ALL_MODES
 
 HERE = Path(__file__).parent
 # Production has a real payment provider, whose metrics Prometheus cannot read.

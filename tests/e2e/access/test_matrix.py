@@ -13,7 +13,6 @@ from tests.e2e.access.listeners import discover_methods, discover_routes
 from tests.e2e.access.rules import RULES, Rule
 from tests.e2e.platform_client import PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector
-from tests.support.shop_parts import remaining
 
 pytestmark = pytest.mark.xdist_group("access")
 
@@ -104,7 +103,7 @@ def test_every_listener_has_rules(platform: LocalPlatform) -> None:
         label for service in platform.services.values() for label in service.ports.values()
     }
 
-    assert listeners == {" ".join(key) for key in RULES if remaining(key[0])}
+    assert listeners == {" ".join(key) for key in RULES}
 
 
 @pytest.mark.parametrize(("service", "listener"), RULES)

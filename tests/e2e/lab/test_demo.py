@@ -13,7 +13,7 @@ from shop.coordination_modes import CoordinationMode
 from shop.service_names import PARTICIPANTS
 from tests.conftest import PlatformFactory
 from tests.e2e.command_line import dockyard
-from tests.support.shop_parts import ALL_MODES
+from tests.support.coordination_modes import ALL_MODES
 from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 
 SAFE_MODES = [

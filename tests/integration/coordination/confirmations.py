@@ -11,10 +11,9 @@ from standardwebhooks import Webhook
 from dockyard.clock import SystemClock
 from tests.e2e.platform_client import fresh_key
 from tests.integration.coordination.harness import CoordinationHarness
-from tests.support.shop_parts import remaining
 from tests.support.waiting import eventually
 
-WAITING_MODES = remaining("orchestrated", "choreographed")
+WAITING_MODES = ("orchestrated", "choreographed")
 
 
 class Outcome(NamedTuple):

@@ -10,7 +10,7 @@ from dockyard_cli.local.options import PlatformOptions
 from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
 from tests.integration.coordination.harness import CoordinationHarness
-from tests.support.shop_parts import ALL_MODES
+from tests.support.coordination_modes import ALL_MODES
 
 # Shorten payment recovery, and extend the timeouts that a busy machine or several restarts could trip. Polling
 # would hide a lost webhook.

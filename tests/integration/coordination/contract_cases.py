@@ -33,8 +33,8 @@ from tests.integration.coordination.harness import (
     expect,
 )
 from tests.support.checkout_event_helpers import make_checkout, make_event
+from tests.support.coordination_modes import NAIVE
 from tests.support.participant_commands import make_command, send_batch
-from tests.support.shop_parts import NAIVE, remaining
 from tests.support.shop_topics import get_choreography
 
 ContractCase = Callable[[CoordinationHarness, str], None]
@@ -389,9 +389,7 @@ def mixed_modes_share_a_product(harness: CoordinationHarness, coordination: str)
     A TCC or two-phase order gives up before its other holds expire. A severely overloaded machine can therefore fail
     this case. The timelines in the error then show repeated timeouts of the inventory step.
     """
-    coordinations = remaining(
-        coordination, "orchestrated" if coordination == "twophase" else "twophase"
-    )
+    coordinations = (coordination, "orchestrated" if coordination == "twophase" else "twophase")
     requests = [
         harness.make_request(mode) for mode in coordinations for _ in range(CONCURRENT_ORDERS)
     ]

@@ -25,12 +25,18 @@ from shop_cli.audit.report import audit_databases
 from shop_cli.audit.transaction_index import GuaranteeViolation
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
 from tests.integration.coordination.timeline_truth import find_untruths
+from tests.support.coordination_modes import (
+    CHOREOGRAPHED,
+    NAIVE,
+    ORCHESTRATED,
+    TCC,
+    TWO_PHASE,
+)
 from tests.support.event_delivery import insert_into_outbox
 from tests.support.forked_service import ForkedService
-from tests.support.shop_parts import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE, remaining
 from tests.support.shop_topics import list_topics
 
-SAFE_COORDINATIONS = remaining(ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
+SAFE_COORDINATIONS = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
 OUTCOME_TIMEOUT_SECONDS = 60.0
 SETTLE_TIMEOUT_SECONDS = 60.0
 ORDER_TOPICS = ("orders", "checkouts")

@@ -12,7 +12,7 @@ from tests.integration.coordination.harness import (
     ContractViolationError,
     CoordinationHarness,
 )
-from tests.support.shop_parts import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
+from tests.support.coordination_modes import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 
 # tests/quick.txt names cases in all of these, so the list must not shrink with the shop.
 MODES = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
@@ -49,7 +49,6 @@ def test_coordination_mode_satisfies_the_contract(
     case(harness, coordination)
 
 
-@pytest.mark.needs(NAIVE)
 @pytest.mark.sweep_except("rejected_by_shipping", "coordinator_crash")
 @pytest.mark.parametrize("case", FAULT_CASES, ids=_case_id)
 def test_naive_mode_violates_the_contract_under_faults(
@@ -61,7 +60,6 @@ def test_naive_mode_violates_the_contract_under_faults(
     print(f"naive {_case_id(case)}: {raised.value}")
 
 
-@pytest.mark.needs(NAIVE)
 @pytest.mark.sweep_except("happy_path")
 @pytest.mark.parametrize("case", NAIVE_SAFE_CASES, ids=_case_id)
 def test_naive_mode_satisfies_the_contract_without_faults(

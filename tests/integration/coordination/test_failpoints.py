@@ -22,7 +22,7 @@ from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness
 from tests.integration.coordination.test_three_d_secure_crashes import WAIT_CRASHES
-from tests.support.shop_parts import CHOREOGRAPHED, TCC, TWO_PHASE
+from tests.support.coordination_modes import CHOREOGRAPHED, TCC, TWO_PHASE
 
 PLANS = {coordination: compile_saga(saga).plan for coordination, saga in CHECKOUT_SAGAS.items()}
 SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}

@@ -274,7 +274,6 @@ def test_a_large_order_does_not_hold_its_stock_for_a_confirmation(
     assert (order["status"], order["reason"]) == ("rejected", "confirmation-required")
 
 
-@pytest.mark.needs("naive")
 def test_a_naive_order_and_a_direct_payment_reject_the_card(harness: CoordinationHarness) -> None:
     order = harness.place_and_wait(harness.make_request("naive", card="tok_3ds"))
     body = {

@@ -23,7 +23,7 @@ from shop.checkout import PARTICIPANTS
 from shop.orders import Address, OrderLine
 from tests.integration.edge.servers import closed_port
 from tests.support import kept_connections
-from tests.support.shop_parts import ALL_MODES, ORCHESTRATED
+from tests.support.coordination_modes import ALL_MODES, ORCHESTRATED
 from tests.support.shop_settings import PUBLIC_KEY
 from tests.support.shop_system import LIFTED_ORDER_LIMITS
 from tests.support.timeouts import with_test_timeouts

@@ -10,7 +10,7 @@ from shop.order.v1 import order_pb2
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import TRACEPARENT
 from tests.integration.order.operator_harness import Operator
-from tests.support.shop_parts import CHOREOGRAPHED
+from tests.support.coordination_modes import CHOREOGRAPHED
 from tests.support.tokens import bearer
 
 

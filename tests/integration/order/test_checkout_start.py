@@ -12,8 +12,8 @@ from order.models import Base
 from order.write.metrics import ORDER_DURATION_SECONDS
 from shop.topics import ORDERS
 from tests.integration.order.harness import MIGRATIONS, OrderHarness
+from tests.support.coordination_modes import ORCHESTRATED
 from tests.support.event_delivery import read_outbox
-from tests.support.shop_parts import ORCHESTRATED
 
 
 async def test_an_order_is_published_without_personal_data_and_counted(

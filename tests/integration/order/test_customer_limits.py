@@ -18,8 +18,8 @@ from payment.provider import DECLINE_CODES, REQUEST_REJECTED
 from tests.conftest import DatabaseFactory
 from tests.integration.order.api_harness import ADDRESS, open_api
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.support.coordination_modes import TCC
 from tests.support.running_service import describe, together
-from tests.support.shop_parts import TCC
 from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 
 UNFINISHED, FAILED = "too-many-unfinished-orders", "too-many-failed-orders"
@@ -78,7 +78,6 @@ async def test_a_replay_is_answered_and_a_refused_key_stays_free(orders: OrderHa
         assert (await api.grpc.place("sixth")).status == "pending"
 
 
-@pytest.mark.needs(TCC)
 async def test_every_kind_of_failure_counts_until_it_expires(orders: OrderHarness) -> None:
     for reason in (
         "card-declined",

@@ -12,7 +12,13 @@ from shop.checkout import ACTIONS
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import open_orders
 from tests.integration.order.test_api import place_over_grpc, post_order
-from tests.support.shop_parts import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE, remaining
+from tests.support.coordination_modes import (
+    CHOREOGRAPHED,
+    NAIVE,
+    ORCHESTRATED,
+    TCC,
+    TWO_PHASE,
+)
 from tests.support.shop_settings import PUBLIC_KEY
 from tests.support.tokens import ISSUER
 
@@ -29,10 +35,9 @@ def test_production_allows_only_the_orchestrated_saga_and_development_every_safe
     development = load_settings(auth_development_key=ISSUER.public_key)
 
     assert production.allowed_modes == {ORCHESTRATED}
-    assert development.allowed_modes == set(remaining(ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE))
+    assert development.allowed_modes == {ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE}
 
 
-@pytest.mark.needs(TCC)
 @pytest.mark.parametrize(
     "value", ["orchestrated,tcc", " tcc, orchestrated ", '["orchestrated", "tcc"]']
 )

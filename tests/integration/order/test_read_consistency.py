@@ -26,8 +26,8 @@ from tests.integration.order.harness import (
     OrderHarness,
     open_orders,
 )
+from tests.support.coordination_modes import ORCHESTRATED
 from tests.support.event_delivery import deliver
-from tests.support.shop_parts import ORCHESTRATED
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 WAIT_SECONDS = 60

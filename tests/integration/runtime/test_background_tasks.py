@@ -25,7 +25,6 @@ from shop.service_names import PARTICIPANTS
 from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.support.server_processes import NAMESPACE
-from tests.support.shop_parts import remaining
 from tests.support.shop_settings import PRIVATE_KEY, PUBLIC_KEY
 from tests.support.shop_system import SERVICES, migrations_of
 from tests.support.shop_topics import list_topics
@@ -38,7 +37,7 @@ INJECTION_DELAY_SECONDS = 0.01
 # the gRPC clients raise real errors too.
 SERVICE_CASES: dict[str, Any] = {
     "order": PARTICIPANTS,
-    **dict.fromkeys(remaining("cart", *PARTICIPANTS), ("order",)),
+    **dict.fromkeys(("cart", *PARTICIPANTS), ("order",)),
 }
 
 

@@ -15,7 +15,6 @@ import dockyard
 from dockyard.db.schema import migrate
 from dockyard.eventsourcing.checkpoint import LIVE_PREFIX, with_prefix
 from tests.conftest import DatabaseFactory
-from tests.support.shop_parts import HAS_CART
 
 ROOT = Path(__file__).parents[3]
 FRAMEWORK_MIGRATIONS = sorted(ROOT.glob("libs/dockyard/migrations/versions/v*.py"))
@@ -41,8 +40,7 @@ def checksum(path: Path) -> str:
 
 
 def test_committed_migrations_are_unchanged() -> None:
-    frozen = [name for name in CHECKSUMS if HAS_CART or not name.startswith("services/cart/")]
-    changed = [name for name in frozen if checksum(ROOT / name) != CHECKSUMS[name]]
+    changed = [name for name in CHECKSUMS if checksum(ROOT / name) != CHECKSUMS[name]]
     assert not changed, (
         "existing databases will not run these again: restore them, and add a new migration instead"
     )

@@ -15,7 +15,7 @@ from tests.integration.order.modes.choreography_harness import (
     stock_returned,
 )
 from tests.integration.order.operator_harness import Operator
-from tests.support.shop_parts import CHOREOGRAPHED, NAIVE
+from tests.support.coordination_modes import CHOREOGRAPHED, NAIVE
 
 
 async def park_choreography(operator: Operator) -> str:

@@ -34,8 +34,8 @@ from tests.integration.order.modes.choreography_harness import (
     stock_returned,
 )
 from tests.support.checkout_event_helpers import EVENT_TIME, make_checkout
+from tests.support.coordination_modes import CHOREOGRAPHED, TCC, TWO_PHASE
 from tests.support.event_delivery import deliver, read_outbox
-from tests.support.shop_parts import CHOREOGRAPHED, TCC, TWO_PHASE
 
 STEPS = CHOREOGRAPHED_CHECKOUT.steps
 PARTICIPANT_EVENTS = [event for step in STEPS for event in step.events]

@@ -22,7 +22,7 @@ from tests.integration.order.modes.choreography_harness import (
     stock_returned,
 )
 from tests.support.checkout_event_helpers import make_checkout
-from tests.support.shop_parts import CHOREOGRAPHED
+from tests.support.coordination_modes import CHOREOGRAPHED
 
 INSERT_CHECKOUT = """
     WITH checkout AS (

@@ -10,7 +10,7 @@ from order.checkout import naive
 from order.checkout.coordinator import sagas
 from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
-from tests.support.shop_parts import NAIVE
+from tests.support.coordination_modes import NAIVE
 
 
 @pytest.mark.parametrize(
