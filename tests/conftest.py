@@ -4,15 +4,13 @@ import gc
 import os
 import secrets
 import shutil
-import socket
 import ssl
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import AsyncIterator, Generator, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 from urllib.parse import urlsplit
 
 import certifi
@@ -29,8 +27,6 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.redis import RedisConfig, find_redis
-from dockyard_cli.local.service_config import PORT_OFFSET_STEP, claim_free_offset
-from dockyard_cli.system import HOST, System
 from tests.support import (
     early_failures,
     forked_platform,
@@ -40,11 +36,14 @@ from tests.support import (
     timeouts,
     tracing,
 )
+from tests.support.platform_factory import PlatformFactory
+from tests.support.port_ranges import FIXTURE_SLOTS, private_port_offset
 from tests.support.postgres_servers import running_postgres, server_directory
 from tests.support.quick_tests import QUICK_TESTS, selects
 from tests.support.server_processes import start_redis, stop_redis
 from tests.support.shop_system import LIFTED_ORDER_LIMITS, SHOP
-from tests.support.temp_databases import TempDatabaseManager
+from tests.support.summary_sections import SUMMARY_SECTIONS
+from tests.support.temp_databases import DatabaseFactory, TempDatabaseManager
 
 
 def _create_context_without_public_cas(*args: Any, **kwargs: Any) -> ssl.SSLContext:
@@ -97,70 +96,9 @@ hypothesis.settings.register_profile(
 )
 hypothesis.settings.load_profile("untimed")
 
-DatabaseFactory = Callable[..., Awaitable[str]]
-
-
-class PlatformFactory(Protocol):
-    """The type of the `start_platform` fixture: a function that runs all services locally within a `with` block.
-
-    By default the processes are forked from a preloaded interpreter, which is much faster. With `spawn=True` each one
-    starts a new interpreter, as it does outside of tests.
-    """
-
-    def __call__(
-        self, options: PlatformOptions, *, spawn: bool = False
-    ) -> AbstractContextManager[LocalPlatform]: ...
-
-
-# Each test process has its own range of port offsets, above those from which `temporary_platform` picks. Otherwise
-# another process could take a port between its selection and its use. The gaps hold the gRPC ports.
-PORT_RANGES = (11_500, 12_000, 13_500, 14_000, 15_500, 16_000, 17_500, 18_000, 19_500, 20_000)
-# A range has a slot for each platform. A test that starts its own platform uses `LAST_SLOT`. The slot after that one
-# also belongs to the range, so that such a test can start a second platform.
-FIXTURE_SLOTS = range(7)
-RESTART_SLOT = 7
-LAST_SLOT = 8
-
-
-@cache
-def _reserve_port_range() -> int:
-    """Reserve a port range for this test process, and return its first port offset.
-
-    A socket bound to a port that no platform uses marks the range as taken until the process exits.
-    """
-    for offset in PORT_RANGES:
-        guard_socket = socket.socket()
-        try:
-            guard_socket.bind((HOST, 8_099 + offset))
-        except OSError:
-            guard_socket.close()
-        else:
-            guard_socket.detach()
-            return offset
-    raise RuntimeError("all port ranges are taken by other test processes; wait for one to finish")
-
 
 # The maximum number of xdist workers. Each worker has its own servers and platforms.
 MAX_PROCESSES = 5
-
-
-def private_port_offset(slot: int = LAST_SLOT, system: System = SHOP) -> int:
-    """Return a free port offset in the range of this test process.
-
-    A fixture whose platform is stopped while other tests run passes `RESTART_SLOT`.
-    """
-    start = _reserve_port_range() + slot * PORT_OFFSET_STEP
-    with claim_free_offset(system, start) as offset:
-        return offset
-
-
-# Tests record properties under these names for the terminal summary. Each section has a title and a label for its
-# count.
-KILLED, EXPLORED = "killed", "explored"
-SUMMARY_SECTIONS = {
-    KILLED: ("recovery after a crash at each failpoint", "failpoints, all converged"),
-    EXPLORED: ("exhaustive model checks", "models, all invariants hold in every state"),
-}
 
 
 # The slowest tests run first, so that the workers finish at about the same time. The rest keep their order.

@@ -2,6 +2,7 @@
 
 import ast
 import os
+import re
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -24,6 +25,11 @@ SKIPPED_DIRECTORIES: Final = frozenset(
     }
 )
 GENERATED_SUFFIXES: Final = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py", "_pb2_grpc.pyi")
+
+# `libs/dockyard/errors.py`, `libs/dockyard/`, `libs/dockyard/errors.py::RejectedError`
+MENTION = re.compile(
+    r"`(?P<path>(?:libs|services|lab|examples|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
+)
 
 
 @cache

@@ -9,7 +9,8 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.architecture.source_files import ROOT, defined_names, files, text_files
+from tests.architecture.pinned_requirements import pinned_versions
+from tests.architecture.source_files import MENTION, ROOT, defined_names, files, text_files
 from tests.checks.stages import STAGES
 from tests.docs.file_copies import FILE_COPY
 
@@ -24,10 +25,6 @@ SECRETS = re.compile(
     r"|[sr]k_live_[A-Za-z0-9]{16,}|eyJ[A-Za-z0-9_-]{20,}\.eyJ[A-Za-z0-9_-]{20,}\.|AIza[0-9A-Za-z_-]{35}",
 )
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*)?\)")
-# `libs/dockyard/errors.py`, `libs/dockyard/`, `libs/dockyard/errors.py::RejectedError`
-MENTION = re.compile(
-    r"`(?P<path>(?:libs|services|lab|examples|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
-)
 PAGES_ABOUT_A_NEW_SHOP = (
     "add-a-checkout-participant.md",
     "remove-parts-of-the-shop.md",
@@ -39,23 +36,6 @@ def markdown_pages() -> Iterator[tuple[Path, str]]:
     for path in files():
         if path.suffix == ".md":
             yield path, path.read_text(encoding="utf-8")
-
-
-def pinned_versions(name: str) -> dict[str, str]:
-    """Return the version of each package in a requirements file. Fails if an entry is not pinned and hashed."""
-    directory = "libs/dockyard_cli/local" if name == "servers.txt" else "requirements"
-    directory = "libs/dockyard_cli/generator" if name.startswith("pins/") else directory
-    text = (ROOT / directory / name).read_text().replace("\\\n", " ")
-    found: dict[str, str] = {}
-    for line in text.splitlines():
-        if line.strip() and not line.lstrip().startswith("#"):
-            match = re.match(r"(?P<name>[\w.-]+)==(?P<version>[\w.+!-]+)(?P<rest>.*)", line)
-            assert match, f"requirements/{name} does not pin {line}"
-            assert "--hash=sha256:" in match["rest"], (
-                f"requirements/{name} does not hash {match['name']}"
-            )
-            found[canonicalize_name(match["name"])] = match["version"]
-    return found
 
 
 def project_requirements(*extras: str) -> list[Requirement]:

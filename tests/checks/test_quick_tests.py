@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from tests.architecture.source_files import ROOT
-from tests.e2e.test_readme import pattern_rows
+from tests.e2e.readme_blocks import pattern_rows
 from tests.mutants.worktrees import PYTEST
 from tests.support.quick_tests import QUICK_TESTS, selects
 

@@ -26,8 +26,8 @@ from dockyard.idempotency.barrier import (
 )
 from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
-from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 DO = BarrierKey("ord_1", "charge", Operation.DO)

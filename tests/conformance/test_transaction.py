@@ -9,8 +9,8 @@ import pytest
 
 from dockyard import Aggregate, RetryPolicy, Saga, SagaRun, Service, Topic, Transaction
 from dockyard.testing import simulate
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 

@@ -22,10 +22,10 @@ from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
 from dockyard_cli.console.settings import ConsoleSettings
-from tests.conftest import DatabaseFactory
 from tests.integration.auth.issuer import Issuer, trusting
 from tests.integration.edge.servers import serve_http
 from tests.support.shop_system import SHOP
+from tests.support.temp_databases import DatabaseFactory
 
 ORIGIN = "https://ops.example"
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}

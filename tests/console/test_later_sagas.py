@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dockyard import RejectedError, Saga, SagaRun, Service, Transaction
-from tests.conftest import DatabaseFactory
-from tests.console.test_waits import open_browser, read
+from tests.console.in_process_console import open_browser, read
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 

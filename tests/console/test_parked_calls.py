@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from tests.conftest import DatabaseFactory
-from tests.console.test_waits import open_browser, read
-from tests.integration.participant.test_external_actions import open_replica
-from tests.integration.participant.test_parked_calls import REFUSED, keep_failing, list_calls
+from tests.console.in_process_console import open_browser, read
+from tests.integration.participant.parked_calls import REFUSED, keep_failing, list_calls
 from tests.integration.participant.visas import SEED_SQL, Consulate
+from tests.integration.participant.visas_replica import open_replica
+from tests.support.temp_databases import DatabaseFactory
 
 
 async def test_an_operator_resolves_a_parked_call(

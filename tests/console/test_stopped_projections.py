@@ -2,14 +2,14 @@
 
 from pathlib import Path
 
-from tests.conftest import DatabaseFactory
-from tests.console.test_waits import open_browser, read
-from tests.integration.eventsourcing.test_stopped_projection import (
+from tests.console.in_process_console import open_browser, read
+from tests.integration.eventsourcing.faulty_projection import (
     SCHEMA,
     Shop,
     quote_email,
     wait_for_stop,
 )
+from tests.support.temp_databases import DatabaseFactory
 
 
 async def test_the_repair_page_names_the_event(

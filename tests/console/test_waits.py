@@ -1,25 +1,18 @@
 """The console's pages for waiting sagas and timers, against a real coordinator."""
 
-import asyncio
 import re
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
 
 import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard import SagaRun, Service, ServiceSettings, Transaction
+from dockyard import SagaRun, ServiceSettings, Transaction
 from dockyard.admin import transactions as admin_service
 from dockyard_cli.console import app
-from dockyard_cli.console.app import create_app
-from dockyard_cli.console.jobs import Jobs
-from dockyard_cli.console.server import open_console
-from dockyard_cli.console.settings import ConsoleSettings
-from tests.integration.coordinator.conftest import hotels, settings
+from tests.console.in_process_console import open_browser, read
 from tests.integration.coordinator.loans import (
     DECLINED,
     THREE_DAYS,
@@ -29,9 +22,7 @@ from tests.integration.coordinator.loans import (
     declare_approval,
     new_saga,
 )
-from tests.integration.edge.servers import serve_http
-from tests.support.shop_system import SHOP
-from tests.support.tokens import ISSUER
+from tests.integration.coordinator.trips_fixtures import hotels, settings
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 __all__ = ["hotels", "settings"]
@@ -58,28 +49,6 @@ async def loans(settings: ServiceSettings) -> AsyncIterator[Loans]:
 async def browser(loans: Loans, tmp_path: Path) -> AsyncIterator[httpx.AsyncClient]:
     async with open_browser(loans.service, tmp_path) as http:
         yield http
-
-
-@asynccontextmanager
-async def open_browser(service: Service[Any], tmp_path: Path) -> AsyncIterator[httpx.AsyncClient]:
-    """Yield an operator's client for a console that knows `service` by the name order."""
-    async with serve_http(service.admin_app) as admin, asyncio.TaskGroup() as group:
-        urls = {"order": [str(admin.base_url)]}
-        options = ConsoleSettings(admin_urls=urls, auth_development_key=ISSUER.public_key)
-        async with (
-            open_console(SHOP, tmp_path, options, Jobs(group)) as console,
-            httpx.AsyncClient(
-                transport=httpx.ASGITransport(create_app(console)),
-                base_url="http://localhost",
-                headers={"Sec-Fetch-Site": "same-origin"},
-                cookies={console.session_cookie: ISSUER.issue("olga", ["operator"])},
-            ) as http,
-        ):
-            yield http
-
-
-async def read(browser: httpx.AsyncClient, path: str) -> str:
-    return (await browser.get(path)).raise_for_status().text
 
 
 async def test_an_operator_finds_a_waiting_saga_and_signals_it(

@@ -21,7 +21,7 @@ from packaging.utils import canonicalize_name
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from shop.service_names import MESSAGING_SERVICES, SERVICE_NAMES
-from tests.architecture.test_repo_hygiene import pinned_versions
+from tests.architecture.pinned_requirements import pinned_versions
 from tests.deploy.compose_helpers import (
     ORDERS,
     ROOT,
@@ -35,7 +35,7 @@ from tests.deploy.compose_helpers import (
 )
 from tests.deploy.console_visit import sign_in, use_playground, wait_for_replicas
 from tests.e2e.platform_client import SERVED_ADDRESS
-from tests.e2e.test_readme import quick_start_commands
+from tests.e2e.readme_blocks import quick_start_commands
 from tests.support.shop_system import SERVICES
 
 NEXT_VERSION = "next"

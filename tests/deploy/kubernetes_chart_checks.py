@@ -14,7 +14,7 @@ import yaml
 
 from dockyard.settings import load_settings
 from dockyard_cli.console.settings import ConsoleSettings
-from tests.deploy.conftest import ROOT, readme_commands
+from tests.deploy.checkout_files import ROOT, readme_commands
 from tests.deploy.helm_chart import (
     DEVELOPMENT,
     PRODUCTION,
@@ -23,7 +23,7 @@ from tests.deploy.helm_chart import (
     example_values,
     render_chart,
 )
-from tests.deploy.kubernetes_manifest_checks import (
+from tests.deploy.kubernetes_objects import (
     allowed_edges,
     environment,
     filter_by_kind,

@@ -16,6 +16,7 @@ import pytest
 import yaml
 
 from shop.service_names import SERVICE_NAMES
+from tests.deploy.checkout_files import copy_checkout, readme_commands, workflow_scripts
 from tests.deploy.compose_helpers import (
     ComposeProject,
     DockerCli,
@@ -24,7 +25,6 @@ from tests.deploy.compose_helpers import (
     has_one_complete_trace,
     repeat_in_background,
 )
-from tests.deploy.conftest import copy_checkout, readme_commands, workflow_scripts
 from tests.deploy.external_tools import eventually
 from tests.deploy.helm_chart import NO_HELM
 from tests.deploy.kubernetes_cluster import (

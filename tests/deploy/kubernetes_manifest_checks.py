@@ -4,9 +4,8 @@ import json
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from functools import cache
-from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,7 @@ import yaml
 from dockyard.settings import InvalidSettingsError
 from dockyard_cli import System
 from shop.service_names import SERVICE_NAMES
-from tests.deploy.conftest import copy_checkout, create_secrets, workflow_scripts
+from tests.deploy.checkout_files import copy_checkout, create_secrets, workflow_scripts
 from tests.deploy.deployed_settings import (
     accepts_host,
     check_development_access,
@@ -25,8 +24,18 @@ from tests.deploy.deployed_settings import (
     load_deployed_settings,
 )
 from tests.deploy.helm_chart import DEVELOPMENT, PRODUCTION, Manifest, example_values, render_chart
+from tests.deploy.kubernetes_objects import (
+    NetworkConnection,
+    allowed_edges,
+    app_name,
+    environment,
+    filter_by_kind,
+    pod_templates,
+    rules,
+    service_deployments,
+)
 from tests.deploy.varied_project import create_varied_project, write_missing_services
-from tests.e2e.test_readme import quick_start_commands
+from tests.e2e.readme_blocks import quick_start_commands
 from tests.support.shop_system import SHOP
 
 ROOT = Path(__file__).parents[2]
@@ -76,8 +85,6 @@ ACCEPTED_FINDINGS = {
     "CKV_K8S_40": "any user id works, including one that the cluster assigns; the image's default is 65532",
     "CKV_K8S_43": "digests depend on your registry: add them with `kustomize edit set image`",
 }
-
-NetworkConnection = tuple[str, str, int]
 
 
 def run(*command: str, cwd: Path = ROOT) -> str:
@@ -145,41 +152,14 @@ def load_manifests(path: Path) -> Sequence[Manifest]:
     return tuple(yaml.safe_load_all(path.read_text()))
 
 
-def filter_by_kind(manifests: Sequence[Manifest], *kinds: str) -> Mapping[str, Manifest]:
-    return {item["metadata"]["name"]: item for item in manifests if item["kind"] in kinds}
-
-
-def pod_templates(manifests: Sequence[Manifest]) -> Mapping[str, Manifest]:
-    """Return the pod template of each workload, by workload name."""
-    templates = dict(filter_by_kind(manifests, "Pod"))
-    for name, item in filter_by_kind(
-        manifests, "Deployment", "StatefulSet", "Job", "CronJob"
-    ).items():
-        spec = item["spec"]["jobTemplate"]["spec"] if item["kind"] == "CronJob" else item["spec"]
-        templates[name] = spec["template"]
-    return templates
-
-
 def containers(pod: Manifest) -> Sequence[Manifest]:
     return [*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]]
-
-
-def service_deployments(manifests: Sequence[Manifest]) -> Mapping[str, Manifest]:
-    return {
-        name: item
-        for name, item in filter_by_kind(manifests, "Deployment").items()
-        if item["metadata"].get("labels", {}).get("app.kubernetes.io/component") == "service"
-    }
 
 
 def production_hosts(system: System) -> set[str]:
     return {
         service.host_name for service in system.services.values() if not service.deploy.simulates
     }
-
-
-def app_name(pod: Manifest) -> str:
-    return str(pod["metadata"]["labels"]["app.kubernetes.io/name"])
 
 
 def test_readme_kubernetes_commands_work(tmp_path: Path) -> None:
@@ -388,23 +368,6 @@ def test_admin_and_internal_ports_are_not_in_the_public_service(
             )
 
 
-def environment(manifests: Sequence[Manifest], service: str) -> dict[str, str]:
-    """Return the environment variables of a service's container, resolved as the kubelet would resolve them."""
-    maps = filter_by_kind(manifests, "ConfigMap")
-    (container,) = filter_by_kind(manifests, "Deployment")[service]["spec"]["template"]["spec"][
-        "containers"
-    ]
-    variables = {
-        source.get("prefix", "") + name: value
-        for source in container.get("envFrom", ())
-        for name, value in maps[source["configMapRef"]["name"]]["data"].items()
-    }
-    for item in container.get("env", ()):
-        key = item.get("valueFrom", {}).get("configMapKeyRef")
-        variables[item["name"]] = maps[key["name"]]["data"][key["key"]] if key else item["value"]
-    return variables
-
-
 @pytest.mark.parametrize("overlay", ["dev", "dev-with-all"])
 async def test_development_services_accept_their_peers_and_the_cli(
     tree: Path, overlay: str
@@ -604,41 +567,6 @@ def expected_edges(system: System) -> set[NetworkConnection]:
             if peer.name in service.http_peers:
                 edges.add((host, peer.host_name, peer.http_port))
     return edges
-
-
-def selects(selector: Manifest, pod: Manifest) -> bool:
-    """Return whether a label selector matches a pod."""
-    labels = pod["metadata"]["labels"]
-    return selector.get("matchLabels", {}).items() <= labels.items() and all(
-        (labels.get(item["key"]) in item["values"])
-        == {"In": True, "NotIn": False}[item["operator"]]
-        for item in selector.get("matchExpressions", ())
-    )
-
-
-def rules(
-    manifests: Sequence[Manifest], side: str, pod: Manifest
-) -> Iterator[tuple[Manifest, int | str]]:
-    """Yield each peer and port that the network policies allow for a pod. `side` is "ingress" or "egress"."""
-    for policy in filter_by_kind(manifests, "NetworkPolicy").values():
-        if selects(policy["spec"]["podSelector"], pod):
-            for rule in policy["spec"].get(side, ()):
-                assert all("endPort" not in port for port in rule["ports"])
-                peers = rule["from"] if side == "ingress" else rule.get("to", [{}])
-                yield from ((peer, port["port"]) for peer in peers for port in rule["ports"])
-
-
-def allowed_edges(manifests: Sequence[Manifest], side: str) -> Iterator[NetworkConnection]:
-    """Yield the connections between the pods that the ingress rules, or the egress rules, allow."""
-    for source, destination in product(pod_templates(manifests).values(), repeat=2):
-        own, other = (destination, source) if side == "ingress" else (source, destination)
-        named = {
-            item["name"]: item["containerPort"]
-            for item in destination["spec"]["containers"][0].get("ports", ())
-        }
-        for peer, port in rules(manifests, side, own):
-            if "podSelector" in peer and selects(peer["podSelector"], other):
-                yield app_name(source), app_name(destination), named.get(port, port)
 
 
 @pytest.mark.parametrize("path", ["dev", "dev-with-all", "project-dev"], indirect=True)

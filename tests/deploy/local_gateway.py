@@ -10,7 +10,7 @@ import yaml
 
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from tests.deploy.conftest import ROOT
+from tests.deploy.checkout_files import ROOT
 from tests.deploy.external_tools import run_process
 
 ENVOY = ROOT / ".venv/envoy/bin/envoy"

@@ -16,7 +16,7 @@ import yaml
 
 from dockyard_cli.deployment import find_changes
 from shop.service_names import SERVICE_NAMES
-from tests.deploy.conftest import create_secrets
+from tests.deploy.checkout_files import create_secrets
 from tests.deploy.deployed_settings import (
     accepts_host,
     check_development_access,

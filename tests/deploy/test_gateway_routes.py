@@ -12,7 +12,7 @@ from starlette.convertors import CONVERTOR_TYPES, StringConvertor
 from dockyard.resilience import admit
 from dockyard_cli.deployment.route_table import build_route_table
 from dockyard_cli.system import SystemFileError
-from tests.deploy.conftest import ROOT
+from tests.deploy.checkout_files import ROOT
 from tests.deploy.shedding_project import OTHER_REQUESTS, SHEDDING_REQUESTS, generate_gateway
 
 ADMISSION_CONTROL = "envoy.filters.http.admission_control"

@@ -17,7 +17,7 @@ from dockyard_cli.deployment.model import Deployment
 from dockyard_cli.deployment.render import OVERLAYS, render_generated_files
 from dockyard_cli.remote_deployment import RemoteDeployment
 from dockyard_cli.system import SystemFileError
-from tests.deploy.conftest import create_secrets
+from tests.deploy.checkout_files import create_secrets
 from tests.deploy.varied_project import (
     FIRST_SERVICES,
     LATER_SERVICES,

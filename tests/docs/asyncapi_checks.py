@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.architecture.source_files import ROOT
-from tests.docs.test_asyncapi import DOCUMENT, run_asyncapi
+from tests.docs.asyncapi_command import DOCUMENT, run_asyncapi
 
 # Prints the errors and warnings, whose severities are 0 and 1.
 VALIDATE = """

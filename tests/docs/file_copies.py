@@ -13,3 +13,10 @@ FILE_COPY = re.compile(
     r"^(?P<start>\*\*`(?P<name>[^`\n]+)`\*\* \(\[source\]\((?P<source>[^)\n]+)\)\):\n\n```\w+\n)(?P<code>.*?)^```\n",
     re.MULTILINE | re.DOTALL,
 )
+
+
+def read_block(page: str, language: str) -> str:
+    (code,) = re.findall(
+        rf"^```{language}\n(.*?)\n```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL
+    )
+    return str(code)

@@ -1,9 +1,6 @@
 """Tests of `dockyard asyncapi`. asyncapi_checks.py also gives its output to the official parser."""
 
 import json
-import os
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -14,16 +11,9 @@ from dockyard import Service, Topic
 from dockyard.messaging.topics import stream_for
 from dockyard_cli.asyncapi.document import build_document, describe_service
 from dockyard_cli.system import SystemFileError
+from tests.docs.asyncapi_command import DOCUMENT, run_asyncapi
 from tests.docs.sample_events import EVENTS, SAMPLES, Priced, service
 from tests.examples.travel_copy import copy_travel
-
-DOCUMENT = build_document("samples", [describe_service(service)])
-
-
-def run_asyncapi(directory: Path) -> subprocess.CompletedProcess[str]:
-    environ = os.environ | {"DOCKYARD_SYSTEM": str(directory / "dockyard.toml")}
-    command = [sys.executable, "-m", "dockyard_cli", "asyncapi", "--json"]
-    return subprocess.run(command, env=environ, capture_output=True, text=True, check=False)
 
 
 def message_names(operation: dict[str, Any]) -> list[str]:

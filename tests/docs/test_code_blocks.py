@@ -18,7 +18,7 @@ from typer.core import TyperGroup
 from dockyard_cli.cli import load_all_commands
 from tests.architecture.source_files import ROOT, modules
 from tests.docs.file_copies import FILE_COPY, PAGES
-from tests.examples import tutorial_checks
+from tests.examples import tutorial_pages
 
 # The blocks that a test runs or compares, by page and language. The test's file must name the page.
 TESTED_BLOCKS = {
@@ -37,8 +37,8 @@ TESTED_BLOCKS = {
     ("docs/how-to/releases.md", "text"): "tests/examples/test_how_to_guides.py",
     ("docs/shop/README.md", "text"): "tests/e2e/test_readme.py",
     **{
-        (f"docs/tutorial/{page}", "text"): "tests/examples/tutorial_checks.py"
-        for page in tutorial_checks.PAGES
+        (f"docs/tutorial/{page}", "text"): "tests/examples/tutorial_pages.py"
+        for page in tutorial_pages.PAGES
     },
 }
 # tests/integration/test_framework_guide.py runs this example, which has no file.

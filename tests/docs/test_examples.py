@@ -1,17 +1,9 @@
 """Tests that run the short examples of the documents. test_code_blocks.py compares the pages with this file."""
 
-import re
 from pathlib import Path
 
 from dockyard_cli.remote_deployment import RemoteDeployment
-from tests.architecture.source_files import ROOT
-
-
-def read_block(page: str, language: str) -> str:
-    (code,) = re.findall(
-        rf"^```{language}\n(.*?)\n```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL
-    )
-    return str(code)
+from tests.docs.file_copies import read_block
 
 
 def test_the_example_of_a_target_file_loads(tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """A test that every protection in SECURITY.md is followed by tests that exist."""
 
-from tests.architecture.source_files import ROOT, defined_names
-from tests.architecture.test_repo_hygiene import MENTION
+from tests.architecture.source_files import MENTION, ROOT, defined_names
 
 
 def read_protections() -> list[str]:

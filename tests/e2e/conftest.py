@@ -1,35 +1,16 @@
-"""Fixtures for the end-to-end tests: a complete platform with a trace collector, products and a carrier."""
+"""Fixtures for the end-to-end tests."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from tests.conftest import PlatformFactory
-from tests.e2e.platform_client import PlatformClient
-from tests.e2e.trace_collector import LocalTraceCollector, collecting
+from tests.e2e.platform_client import open_shop
+from tests.e2e.shared_platform import collector, platform, shop
+from tests.support.platform_factory import PlatformFactory
 
-
-@pytest.fixture(scope="session")
-def collector() -> Iterator[LocalTraceCollector]:
-    with collecting() as collector:
-        yield collector
-
-
-@pytest.fixture(scope="package")
-def platform(
-    start_platform: PlatformFactory, collector: LocalTraceCollector
-) -> Iterator[LocalPlatform]:
-    with start_platform(PlatformOptions(otlp_endpoint=collector.endpoint)) as platform:
-        yield platform
-
-
-@pytest.fixture(scope="package")
-def shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
-    with open_shop(platform) as shop:
-        yield shop
+__all__ = ["collector", "platform", "shop"]  # Fixtures.
 
 
 @pytest.fixture(scope="package")
@@ -46,13 +27,3 @@ def fuzz_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     }
     with start_platform(PlatformOptions(environ=environ)) as platform, open_shop(platform):
         yield platform
-
-
-@contextmanager
-def open_shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
-    shop = PlatformClient(platform)
-    try:
-        shop.open()
-        yield shop
-    finally:
-        shop.close()

@@ -1,7 +1,8 @@
 """An HTTP client for the end-to-end tests that seeds a platform and places orders on it."""
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -170,3 +171,13 @@ class PlatformClient:
             for name, value in {**credentials, **headers}.items()
         }
         return {name: value for name, value in named.items() if value}
+
+
+@contextmanager
+def open_shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
+    shop = PlatformClient(platform)
+    try:
+        shop.open()
+        yield shop
+    finally:
+        shop.close()

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.architecture.source_files import ROOT
-from tests.e2e.test_readme import (
+from tests.e2e.readme_blocks import (
     REJECTED_ORDER,
     local_blocks,
     missing_from_run,

@@ -11,9 +11,8 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import wait_until
 from order.limits.backpressure import MAX_STALL_SECONDS
 from shop_cli.audit.report import audit_databases
-from tests.conftest import PlatformFactory
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import PlatformClient
+from tests.e2e.platform_client import PlatformClient, open_shop
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()

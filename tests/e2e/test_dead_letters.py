@@ -1,32 +1,18 @@
 """Tests of the `dockyard dead-letters` command against a running platform."""
 
-import asyncio
 import getpass
 import json
 from typing import Any
 
-import asyncpg
 import pytest
 
 from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.command_line import dockyard
+from tests.e2e.dead_letters import insert_dead_letter
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 
-INSERT_DEAD_LETTER = """
-    INSERT INTO dockyard.jobs (kind, key, attributes, error, parked)
-    VALUES ('event:retired', 'ord_1', '{"id": "evt_1", "type": "OrderConfirmed", "stream": "orders:order:0"}', $1, true)
-"""
 AUDIT_OPTIONS = ("--reason", "the consumer was retired")
-
-
-def insert_dead_letter(url: str) -> None:
-    async def insert() -> None:
-        connection = await asyncpg.connect(url)
-        await connection.execute(INSERT_DEAD_LETTER, "the handler failed")
-        await connection.close()
-
-    asyncio.run(insert())
 
 
 def run_command(platform: LocalPlatform, *arguments: str) -> dict[str, Any]:

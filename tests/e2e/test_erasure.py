@@ -24,14 +24,13 @@ from order.domain import COORDINATIONS, ORCHESTRATED
 from order.erasure_saga import ERASURE
 from shop.order.v1 import erasure_pb2, erasure_pb2_grpc
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
-from tests.conftest import PlatformFactory
 from tests.e2e.command_line import dockyard
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient
+from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, open_shop
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.support.checkout_event_helpers import make_event
 from tests.support.coordination_modes import ALL_MODES, CHOREOGRAPHED
 from tests.support.event_delivery import insert_into_outbox
+from tests.support.platform_factory import PlatformFactory
 from tests.support.running_service import rows
 from tests.support.shop_system import SHOP
 from tests.support.shop_topics import get_choreography
@@ -229,7 +228,8 @@ def test_an_erased_customer_is_nowhere_and_others_are_untouched(
     assert ada.places() >= tables | {"shipping.dockyard.jobs"}
 
     erasure = ada.erase()
-    assert (erasure["status"], erasure["open_order_ids"]) == ("in-progress", [cancelled])
+    assert erasure["status"] == "in-progress"
+    assert erasure["open_order_ids"] == [cancelled]
     assert shop.place(customer=ada.id).json()["code"] == "erasure-in-progress"
     assert ada.marker in shop.get("order", f"/v1/orders/{cancelled}").text
     ada.cancel(cancelled)

@@ -5,9 +5,9 @@ import sys
 import pytest
 
 from dockyard_cli.local.options import PlatformOptions
-from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import PlatformClient
 from tests.support.hostile_clients import attack_public_ports, read_memory_mib
+from tests.support.platform_factory import PlatformFactory
 
 # Even 192 MiB must be enough. An idle service needs about 100 that the kernel cannot evict.
 MAX_GROWTH_MIB = 90

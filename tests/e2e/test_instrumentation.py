@@ -16,10 +16,7 @@ from opentelemetry.instrumentation import auto_instrumentation
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.traces.spans import Span, decode_spans
-from tests.conftest import PlatformFactory, private_port_offset
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import SERVED_ADDRESS
-from tests.e2e.test_traces import (
+from tests.e2e.order_traces import (
     CONFIRMED,
     GRPC_ROOT,
     label,
@@ -28,13 +25,12 @@ from tests.e2e.test_traces import (
     place_over_grpc,
     wait_for_trace,
 )
+from tests.e2e.platform_client import SERVED_ADDRESS, open_shop
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
-from tests.integration.local.test_platform_cli import (
-    COMMAND_TIMEOUT_SECONDS,
-    clean_environ,
-    run_cli,
-)
+from tests.support.cli_processes import COMMAND_TIMEOUT_SECONDS, clean_environ, run_cli
 from tests.support.coordination_modes import ALL_MODES
+from tests.support.platform_factory import PlatformFactory
+from tests.support.port_ranges import private_port_offset
 from tests.support.shop_system import SHOP
 
 ROOT = Path(__file__).parents[2]

@@ -6,7 +6,7 @@ import pytest
 from dockyard_cli.local.platform import LocalPlatform
 from tests.e2e.platform_client import full_access_headers
 from tests.integration.edge.raw_http_cases import CASE_GROUPS, HOST
-from tests.integration.edge.test_raw_http import connect, receive, send, statuses
+from tests.integration.edge.raw_http_client import connect, receive, send, statuses
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("fuzz-platform")]

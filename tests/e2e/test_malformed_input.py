@@ -12,10 +12,15 @@ from standardwebhooks import Webhook
 from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import PlatformFactory
-from tests.e2e.conftest import open_shop
 from tests.e2e.hostile_requests import BODIES, TEXTS, RawRequest, documented_requests
-from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
+from tests.e2e.platform_client import (
+    SERVED_ADDRESS,
+    PlatformClient,
+    fresh_key,
+    full_access_headers,
+    open_shop,
+)
+from tests.support.platform_factory import PlatformFactory
 
 
 @pytest.fixture(scope="module")

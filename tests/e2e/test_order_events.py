@@ -16,9 +16,8 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
 from shop.order.v1 import order_pb2, order_pb2_grpc
 from shop.scopes import ORDERS
-from tests.conftest import PlatformFactory
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import PlatformClient
+from tests.e2e.platform_client import PlatformClient, open_shop
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 LIMITS = {"DOCKYARD_ORDER_MAX_WATCHES": "3", "DOCKYARD_ORDER_MAX_WATCHES_PER_CALLER": "2"}

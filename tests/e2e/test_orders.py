@@ -3,25 +3,15 @@
 import json
 from collections.abc import Mapping
 
-import httpx
 import pytest
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient, fresh_key
+from tests.e2e.problem_responses import assert_problem
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
-
-PROBLEM = "application/problem+json"
-
-
-def assert_problem(response: httpx.Response, status: int, code: str) -> None:
-    assert response.status_code == status, response.text
-    assert response.headers["content-type"] == PROBLEM
-    problem = response.json()
-    assert (problem["status"], problem["code"]) == (status, code)
-    assert problem["title"] and problem["detail"] and problem["instance"]
 
 
 def on_hand(shop: PlatformClient, sku: str) -> int:

@@ -9,9 +9,8 @@ from dockyard_cli.local.options import PlatformOptions
 from order.checkout.coordinator import CHECKOUT_SAGAS
 from shop.service_names import PARTICIPANTS
 from shop_cli.audit.report import audit_databases
-from tests.conftest import PlatformFactory
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import PlatformClient, fresh_key
+from tests.e2e.platform_client import PlatformClient, fresh_key, open_shop
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()

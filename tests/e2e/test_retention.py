@@ -13,9 +13,8 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from shop_cli.audit.report import audit_databases
-from tests.conftest import PlatformFactory
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import PlatformClient
+from tests.e2e.platform_client import PlatformClient, open_shop
+from tests.support.platform_factory import PlatformFactory
 from tests.support.running_service import rows
 from tests.support.shop_system import SERVICES
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until

@@ -14,10 +14,9 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
 from shop_cli.audit.report import audit_databases
-from tests.conftest import PlatformFactory
 from tests.e2e.background_traffic import BackgroundTrafficStats, background_traffic
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import PlatformClient, fresh_key
+from tests.e2e.platform_client import PlatformClient, fresh_key, open_shop
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 

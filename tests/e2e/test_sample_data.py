@@ -14,11 +14,11 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
 from tests.e2e.platform_client import full_access_headers
-from tests.integration.local.test_platform_cli import run_cli, run_json
+from tests.support.cli_processes import run_cli, run_json
 from tests.support.coordination_modes import ALL_MODES
+from tests.support.platform_factory import PlatformFactory
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

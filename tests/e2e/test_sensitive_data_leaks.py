@@ -19,11 +19,11 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from order.domain import COORDINATIONS
 from shop.service_names import PARTICIPANTS, SERVICE_NAMES
-from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient, psp_headers
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
 from tests.support.coordination_modes import ALL_MODES, CHOREOGRAPHED, NAIVE
+from tests.support.platform_factory import PlatformFactory
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from dockyard_cli.local.ports import free_port
-from tests.conftest import DatabaseFactory
 from tests.support import forked_module_runner
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -8,9 +8,9 @@ from dockyard.audit import audit
 from dockyard_cli.local.options import PlatformOptions
 from shop.service_names import MESSAGING_SERVICES
 from shop_cli.audit.runner import guarantees
-from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient
 from tests.integration.coordination.harness import SAFE_COORDINATIONS
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 

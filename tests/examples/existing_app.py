@@ -15,8 +15,8 @@ import httpx
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from tests.architecture.source_files import ROOT
-from tests.conftest import private_port_offset
 from tests.examples.user_shell import UserShell, user_shell
+from tests.support.port_ranges import private_port_offset
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 EXAMPLE = ROOT / "examples/existing_app"

@@ -9,7 +9,6 @@ import pytest
 
 from dockyard_cli.console.links import sign_in_link
 from dockyard_cli.local.ports import free_port
-from tests.conftest import DatabaseFactory
 from tests.examples.existing_app import (
     MIGRATE,
     REQUEST_LOAN,
@@ -19,6 +18,7 @@ from tests.examples.existing_app import (
     kill_all,
     read_console,
 )
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import eventually
 
 CONTRACTS = """

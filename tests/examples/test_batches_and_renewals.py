@@ -18,9 +18,8 @@ from dockyard_cli.system import System
 from examples.how_to import payouts
 from examples.how_to.payouts import Account, Batch, BatchFinished, FailedPayout, Payout
 from examples.how_to.timers import FeeDue, add_months
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
-from tests.support.temp_databases import change_schema
+from tests.support.temp_databases import DatabaseFactory, change_schema
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 TABLES = payouts.Base.metadata.sorted_tables

@@ -13,7 +13,6 @@ import asyncpg
 import pytest
 
 from dockyard_cli.console.links import sign_in_link
-from tests.conftest import DatabaseFactory
 from tests.examples.existing_app import (
     EXAMPLE,
     GUIDE,
@@ -25,6 +24,7 @@ from tests.examples.existing_app import (
     kill_all,
     read_console,
 )
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 # A loan can be inserted, but its saga cannot take its first step.

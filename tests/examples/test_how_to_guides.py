@@ -29,12 +29,12 @@ from examples.how_to import (
     webhooks,
 )
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import TRAVEL, copy_travel
 from tests.integration.edge.servers import serve_http
 from tests.support.postgres_servers import server_directory
 from tests.support.running_service import rows, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

@@ -29,10 +29,10 @@ from examples.patterns import (
     tracing,
 )
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, parse_problem, rows, run_service
 from tests.support.server_processes import NAMESPACE
 from tests.support.shop_system import LIFTED_ORDER_LIMITS
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET, bearer
 from tests.support.tracing import recording
 from tests.support.waiting import until

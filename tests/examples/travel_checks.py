@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.conftest import private_port_offset
 from tests.examples.travel_copy import copy_travel
 from tests.examples.user_shell import FEW_CRASHES, WHEEL_VENV, UserShell, user_shell
+from tests.support.port_ranges import private_port_offset
 
 
 @pytest.fixture

@@ -7,22 +7,14 @@ import re
 from pathlib import Path
 
 from tests.architecture.source_files import ROOT
-from tests.conftest import private_port_offset
 from tests.docs.file_copies import FILE_COPY
 from tests.examples.travel_copy import TRAVEL
+from tests.examples.tutorial_pages import PAGES
 from tests.examples.user_shell import UserShell, user_shell
+from tests.support.port_ranges import private_port_offset
 from tests.support.waiting import eventually
 
 TUTORIAL = ROOT / "docs/tutorial"
-PAGES = [
-    "README.md",
-    "first-service.md",
-    "participants.md",
-    "saga.md",
-    "read-model.md",
-    "testing.md",
-    "crash.md",
-]
 COMMANDS = r"^```sh\n(?P<commands>.*?)^```\n(?:\n```text\n(?P<output>.*?)^```\n)?"
 BLOCK = re.compile(f"{FILE_COPY.pattern}|{COMMANDS}", FILE_COPY.flags)
 PORT = re.compile(r"(?<=127\.0\.0\.1:)[89]2\d\d")

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from dockyard_cli.local.options import PlatformOptions
-from tests.conftest import PlatformFactory
 from tests.faults.faulty_platform import FAULT_SECONDS, FaultyPlatform
+from tests.support.platform_factory import PlatformFactory
 
 
 @pytest.fixture(scope="package")

@@ -26,7 +26,6 @@ from dockyard_cli.local.polling import pause, wait_until
 from dockyard_cli.local.status import fetch_health
 from order.service import CHOREOGRAPHY_DEADLINE_SECONDS
 from shop.service_names import PARTICIPANTS
-from tests.conftest import private_port_offset
 from tests.e2e.platform_client import fresh_key
 from tests.faults.faulty_platform import FAULT_SECONDS, BackgroundOrderResults, FaultyPlatform
 from tests.integration.coordination.harness import (
@@ -35,6 +34,7 @@ from tests.integration.coordination.harness import (
     OrderSubmission,
 )
 from tests.support.disk_full_helpers import fill_disk, small_disk
+from tests.support.port_ranges import private_port_offset
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 MIN_ORDERS = 10

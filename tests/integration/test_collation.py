@@ -14,10 +14,10 @@ from inventory.queries import list_products
 from shipping.main import service as shipping
 from shipping.queries import list_carriers
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import open_orders
 from tests.support.running_service import run_service
 from tests.support.shop_system import migrations_of
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 
 # A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.

@@ -12,9 +12,10 @@ import pytest
 
 from dockyard.db.schema import create_revision, migrate
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory, private_port_offset
+from tests.support.port_ranges import private_port_offset
 from tests.support.postgres_servers import server_directory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 
 GUIDE = (ROOT / "docs/how-to/build-your-own-system.md").read_text()
 # The first line of each example is a comment with the path of its file.

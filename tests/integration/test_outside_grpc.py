@@ -42,7 +42,6 @@ from dockyard.request.metadata import Priority, RequestMetadata, use_request_met
 from dockyard.request.sent_requests import track_requests
 from dockyard.resilience import GrpcServiceClient
 from dockyard_cli.deployment_secrets import SecretsDirectory
-from tests.conftest import DatabaseFactory
 from tests.support.outside_grpc_server import (
     FAST_RECONNECT,
     Bank,
@@ -56,6 +55,7 @@ from tests.support.outside_grpc_server import (
 )
 from tests.support.running_service import describe, run_service, together
 from tests.support.shop_system import SHOP
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 from tests.support.tracing import in_trace
 from tests.support.waiting import until, work_for

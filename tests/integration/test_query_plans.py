@@ -22,16 +22,16 @@ from dockyard.participant.holds import DELETE_HOLDS, LOCK_HOLDS
 from dockyard.saga.log.entries import Ended
 from dockyard.saga.log.interface import LogAppendRequest, LogRecord, Room, SagaInstance
 from dockyard.saga.log.postgres import PostgresSagaLog, insert_sagas
-from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import confirm, deduct, serve_inventory
 from tests.integration.order.harness import open_orders
 from tests.integration.payment.api_harness import serve_payment
-from tests.integration.payment.test_api import build_command, execute_batch
+from tests.integration.payment.api_requests import build_command, execute_batch
 from tests.integration.psp.api_harness import serve_psp
 from tests.support import kept_connections
 from tests.support.participant_commands import CONFIRM, RESERVE
 from tests.support.running_service import run_service
 from tests.support.shop_system import migrations_of
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until, work_for
 
 # By default, PostgreSQL may keep a statement's plan from its sixth execution on.

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import rows
 from tests.support.shop_system import migrations_of
+from tests.support.temp_databases import DatabaseFactory
 
 RETENTION_DOC = (Path(__file__).parents[2] / "docs/operate/data-retention.md").read_text()
 TABLES = "SELECT tablename FROM pg_tables WHERE schemaname IN ('public', 'dockyard') AND tablename !~ '_version$'"

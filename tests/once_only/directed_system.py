@@ -13,7 +13,6 @@ import httpx
 from dockyard.audit import audit
 from dockyard.testing.running_system import TEST_SETTINGS
 from dockyard_cli.system import HOST
-from tests.conftest import PlatformFactory
 from tests.once_only.behaviours import DIRECTOR_PORT_ENV, HEALTHY, SCHEMA, Expectation
 from tests.once_only.cases import COMPARED_SITES, SITES, Case, End, check_case
 from tests.once_only.checker import Receipt
@@ -25,6 +24,7 @@ from tests.once_only.system import (
     WORK_TIMEOUT_SECONDS,
     PlainSystem,
 )
+from tests.support.platform_factory import PlatformFactory
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import until
 

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
-from tests.conftest import PlatformFactory
 from tests.once_only.checker import AppliedEntry, check_entries, check_flows
 from tests.once_only.contracts import ENTRIES, GROUP_COMMIT_ENV, STREAMING_ENV
 from tests.once_only.system import POLL_SECONDS, PlainSystem, run_and_check
+from tests.support.platform_factory import PlatformFactory
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 

@@ -21,7 +21,6 @@ from dockyard.testing.running_system import TEST_SETTINGS
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.system import HOST, System
-from tests.conftest import PlatformFactory
 from tests.once_only.checker import (
     ANNOUNCEMENT_EFFECTS,
     Effect,
@@ -32,6 +31,7 @@ from tests.once_only.checker import (
 )
 from tests.once_only.contracts import FAILPOINT_PORT_ENV, GROUP_COMMIT_ENV, SEED_ENV
 from tests.once_only.shapes import Order, list_shapes
+from tests.support.platform_factory import PlatformFactory
 from tests.support.temp_databases import change_schema
 from tests.support.waiting import work_for
 

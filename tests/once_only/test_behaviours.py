@@ -8,10 +8,10 @@ import re
 
 import pytest
 
-from tests.conftest import PlatformFactory
 from tests.once_only.behaviours import BLOCKING, DELAYS, ERRORS, LOCKS, RACES, choose_timeouts
 from tests.once_only.cases import list_cases
 from tests.once_only.directed_system import run_directed_system
+from tests.support.platform_factory import PlatformFactory
 
 ONLY = os.environ.get("DOCKYARD_ONLY", "")
 SAMPLE = ["slow-beside-quick", "loses-once", "bug-for-ever", "rejected-once", "unavailable-once"]

@@ -10,7 +10,6 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.conftest import PlatformFactory
 from tests.once_only.behaviours import (
     BLOCKING,
     DELAYS,
@@ -23,6 +22,7 @@ from tests.once_only.behaviours import (
 from tests.once_only.comparison import check_pair, list_pairs
 from tests.once_only.contracts import PACKING_SECONDS
 from tests.once_only.directed_system import DirectedSystem, run_directed_system
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
 ONLY = os.environ.get("DOCKYARD_ONLY", "")

@@ -17,10 +17,10 @@ from itertools import count
 import pytest
 
 from dockyard.clock import SystemClock
-from tests.conftest import PlatformFactory
 from tests.once_only.shapes import generate_order
 from tests.once_only.streaming_system import DEPOTS, DESKS, StreamingSystem, run_streaming_system
 from tests.once_only.system import REPLICAS, WORK_TIMEOUT_SECONDS, PlainSystem, run_plain_system
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import work_for
 
 SEED = int(os.environ.get("DOCKYARD_SEED", "0"))

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from dockyard.testing.crash_sweep import ANY_LOG_WRITE, LOG_WRITE, CrashPoint, list_points
-from tests.conftest import KILLED, PlatformFactory
 from tests.once_only.contracts import LOSE_RESPONSE
 from tests.once_only.shapes import CALL_SHAPES, FIXED_SHAPES, Order
 from tests.once_only.system import (
@@ -19,6 +18,8 @@ from tests.once_only.system import (
     other_desk,
     run_plain_system,
 )
+from tests.support.platform_factory import PlatformFactory
+from tests.support.summary_sections import KILLED
 
 FAULTS = ("kill", "pause", "abort", "lose")
 # A run is an order, or None for the background work of an announcement.

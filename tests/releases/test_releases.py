@@ -10,10 +10,10 @@ from sqlalchemy import text
 
 from dockyard.audit import Databases, Violation, audit, invariant
 from dockyard.audit.findings import Finding
-from tests.conftest import DatabaseFactory
 from tests.releases.changes import SAFE_CHANGES, UNSAFE_CHANGES, Edit, write_release
 from tests.releases.deployment import Deployment
 from tests.support import process_logs
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 ORDERS = {"coordinator first": ("sales", "wallets"), "participant first": ("wallets", "sales")}

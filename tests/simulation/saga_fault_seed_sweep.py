@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from tests.simulation.test_saga_faults import FAULT_PROFILES, SagaFaultSimulation, check_invariants
-from tests.simulation.test_waiting_saga_faults import WaitingSagaSimulation
+from tests.simulation.saga_simulation import FAULT_PROFILES, SagaFaultSimulation, check_invariants
+from tests.simulation.waiting_saga_simulation import WaitingSagaSimulation
 
 FIRST_SEED = int(os.environ.get("DOCKYARD_SEED", "0"))
 SEED_COUNT = int(os.environ.get("DOCKYARD_SEEDS", "2000"))

@@ -4,7 +4,7 @@ import asyncio
 import os
 import secrets
 import threading
-from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
@@ -33,6 +33,8 @@ SUPPORTS_ICU_LOCALE = """
        AND EXISTS (SELECT FROM pg_collation WHERE collname = 'en-US-x-icu')
 """
 SUPPORTS_COPY_STRATEGY = "SELECT current_setting('server_version_num')::int >= 150000"
+
+DatabaseFactory = Callable[..., Awaitable[str]]
 
 
 class TempDatabaseManager:
@@ -189,3 +191,10 @@ async def rolled_back(database: Database) -> AsyncIterator[Connection]:
         async with database.transaction() as connection:
             yield connection
             raise ForcedRollbackError
+
+
+async def execute(url: str, *statements: str) -> None:
+    connection = await asyncpg.connect(url)
+    for statement in statements:
+        await connection.execute(statement)
+    await connection.close()

@@ -10,7 +10,7 @@ import pytest
 
 from lab.new_shop.sources import move
 from tests.architecture.source_files import ROOT
-from tests.conftest import private_port_offset
+from tests.support.port_ranges import private_port_offset
 from tests.support.postgres_servers import server_directory
 from tests.template.guides import (
     FIELD_GUIDE,

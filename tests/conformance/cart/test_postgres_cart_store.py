@@ -17,8 +17,8 @@ from tests.conformance.cart.cart_store import (
     CartStoreConformance,
     DeleteCustomer,
 )
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 

@@ -29,7 +29,7 @@ from tests.console.browser import (
     signed_in,
 )
 from tests.console.graph_geometry import find_drawing_defects
-from tests.e2e.test_dead_letters import insert_dead_letter
+from tests.e2e.dead_letters import insert_dead_letter
 from tests.support.shop_system import ROOT, SHOP
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -25,7 +25,7 @@ from lab.load.open_loop import (
 )
 from lab.load.order_generator import GeneratedOrder
 from lab.runner import start_runner
-from tests.deploy.conftest import ROOT
+from tests.deploy.checkout_files import ROOT
 from tests.deploy.local_gateway import GATEWAY_REFUSAL, TIMEOUT_SECONDS, LocalGateway, run_gateway
 
 LOAD_FACTOR = 10

@@ -17,12 +17,12 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from order.domain import COORDINATIONS
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import private_port_offset
 from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import CONFIG_DIR, PrometheusClient, run_prometheus
 from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient
 from tests.integration.coordination.confirmations import WAITING_MODES
 from tests.support.coordination_modes import ALL_MODES
+from tests.support.port_ranges import private_port_offset
 
 HERE = Path(__file__).parent
 # Production has a real payment provider, whose metrics Prometheus cannot read.

@@ -26,7 +26,6 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from shop.events.v1 import events_pb2
 from shop.service_names import CHECKOUT_SERVICES
-from tests.conftest import PlatformFactory
 from tests.deploy.external_tools import eventually
 from tests.deploy.observability.stack_launcher import (
     JaegerClient,
@@ -35,6 +34,7 @@ from tests.deploy.observability.stack_launcher import (
     run_tracing_stack,
 )
 from tests.e2e.platform_client import PlatformClient
+from tests.support.platform_factory import PlatformFactory
 
 CALLER_SPAN_ID = "00f067aa0ba902b7"
 COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")

@@ -7,10 +7,9 @@ import pytest
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import PlatformFactory
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import PlatformClient
+from tests.e2e.platform_client import PlatformClient, open_shop
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
+from tests.support.platform_factory import PlatformFactory
 
 
 @pytest.fixture(scope="package")

@@ -27,9 +27,9 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.polling import pause
 from dockyard_cli.local.ports import free_port
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import PlatformFactory
 from tests.deploy.external_tools import cache_directory, run_process
 from tests.e2e.platform_client import PlatformClient
+from tests.support.platform_factory import PlatformFactory
 
 VERSION, SHA256 = "26.7.3", "77657f30b7e90d70f727712ce1c967f430fd6a5e9f458d32d8c6df0635345f47"
 REALM_FILE = Path(__file__).parents[3] / "deploy" / "keycloak" / "realm.json"

@@ -11,7 +11,7 @@ import pytest
 from shop.cart.v1 import cart_pb2, cart_pb2_grpc
 from shop.kernel.v1.kernel_pb2 import Address
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key
-from tests.e2e.test_orders import assert_problem
+from tests.e2e.problem_responses import assert_problem
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-platform")

@@ -15,7 +15,7 @@ from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.server_executables import find_executables
 from tests.architecture.source_files import ROOT
-from tests.conftest import private_port_offset
+from tests.support.port_ranges import private_port_offset
 from tests.support.postgres_servers import server_directory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, eventually
 

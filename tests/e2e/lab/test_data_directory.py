@@ -13,8 +13,8 @@ import pytest
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from lab.load.order_generator import SOLD_OUT_SKU
-from tests.conftest import PlatformFactory
 from tests.e2e.command_line import TIMEOUT_SECONDS
+from tests.support.platform_factory import PlatformFactory
 from tests.support.shop_system import ROOT
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -11,9 +11,9 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.coordination_modes import CoordinationMode
 from shop.service_names import PARTICIPANTS
-from tests.conftest import PlatformFactory
 from tests.e2e.command_line import dockyard
 from tests.support.coordination_modes import ALL_MODES
+from tests.support.platform_factory import PlatformFactory
 from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 
 SAFE_MODES = [

@@ -20,7 +20,7 @@ from lab.tour.registry import SCENARIOS, STOPS
 from lab.tour.stop import Outcome, visit
 from shop_cli import sample_data
 from shop_cli.audit.report import audit_databases
-from tests.conftest import PlatformFactory
+from tests.support.platform_factory import PlatformFactory
 from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
 from tests.support.waiting import eventually
 

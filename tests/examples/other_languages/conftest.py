@@ -2,8 +2,8 @@
 
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -11,10 +11,9 @@ import pytest
 from dockyard.testing.running_system import RunningSystem
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import System
-from tests.conftest import PlatformFactory
 from tests.examples.other_languages.node_service import EXAMPLE
-
-SystemFactory = Callable[..., AbstractContextManager[RunningSystem]]
+from tests.examples.other_languages.sagas import SystemFactory
+from tests.support.platform_factory import PlatformFactory
 
 
 @pytest.fixture(scope="session")

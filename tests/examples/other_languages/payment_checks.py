@@ -10,10 +10,8 @@ import pytest
 
 from dockyard.testing.running_system import RunningSystem
 from dockyard_cli.system import HOST
-from tests.examples.other_languages.conftest import SystemFactory
 from tests.examples.other_languages.node_service import NodeService
-from tests.examples.other_languages.sagas import run_to_end
-from tests.examples.other_languages.test_tickets import OUTCOMES
+from tests.examples.other_languages.sagas import OUTCOMES, SystemFactory, run_to_end
 
 
 @pytest.fixture(scope="module")

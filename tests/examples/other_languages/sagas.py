@@ -1,10 +1,25 @@
 """A client that runs one saga of the example to its end."""
 
 import secrets
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 import httpx
+import pytest
 
+from dockyard.testing.running_system import RunningSystem
 from tests.support.waiting import eventually
+
+SystemFactory = Callable[..., AbstractContextManager[RunningSystem]]
+
+# The show and the card of a purchase, the final state of its saga, and the movements of money.
+OUTCOMES = [
+    pytest.param("hamlet", "tok_ok", "completed", ["charged 2500"], id="paid"),
+    pytest.param("hamlet", "tok_declined", "compensated", [], id="declined"),
+    pytest.param(
+        "sold-out", "tok_ok", "compensated", ["charged 2500", "refunded 2500"], id="refunded"
+    ),
+]
 
 
 def run_to_end(client: httpx.Client, path: str, body: object) -> str:

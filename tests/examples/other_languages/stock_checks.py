@@ -20,9 +20,8 @@ import pytest
 from dockyard.testing.running_system import RunningSystem
 from dockyard_cli.system import HOST
 from tests.e2e.trace_collector import LocalTraceCollector, collecting
-from tests.examples.other_languages.conftest import SystemFactory
 from tests.examples.other_languages.node_service import NodeService
-from tests.examples.other_languages.sagas import run_to_end
+from tests.examples.other_languages.sagas import SystemFactory, run_to_end
 from tests.examples.other_languages.stock_database import StockDatabase
 from tests.examples.other_languages.unreliable_proxy import (
     DROP_RESPONSE,

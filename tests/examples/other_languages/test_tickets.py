@@ -15,21 +15,14 @@ from dockyard_cli.system import HOST
 from examples.other_languages import tickets
 from examples.other_languages.payments.v1 import payments_pb2, payments_pb2_grpc
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory
-from tests.docs.test_examples import read_block
+from tests.docs.file_copies import read_block
 from tests.examples.other_languages.node_service import EXAMPLE
+from tests.examples.other_languages.sagas import OUTCOMES
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 GUIDE = "docs/how-to/use-a-service-in-another-language.md"
-# The show and the card of a purchase, the final state of its saga, and the movements of money.
-OUTCOMES = [
-    pytest.param("hamlet", "tok_ok", "completed", ["charged 2500"], id="paid"),
-    pytest.param("hamlet", "tok_declined", "compensated", [], id="declined"),
-    pytest.param(
-        "sold-out", "tok_ok", "compensated", ["charged 2500", "refunded 2500"], id="refunded"
-    ),
-]
 
 ServicerContext = grpc.aio.ServicerContext[Any, Any]
 

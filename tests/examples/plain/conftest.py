@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from tests.conftest import DatabaseFactory
 from tests.examples.plain.system import PLAIN, Launcher, System
+from tests.support.temp_databases import DatabaseFactory
 
 logger = logging.getLogger(__name__)
 HERE = Path(__file__).parent

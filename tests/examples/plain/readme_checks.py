@@ -12,7 +12,7 @@ from redis import Redis
 
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.local.postgres import find_binaries
-from tests.e2e.test_readme import blocks
+from tests.e2e.readme_blocks import blocks
 from tests.examples.plain.system import PLAIN
 from tests.examples.user_shell import UserShell, user_shell
 from tests.support.postgres_servers import running_postgres

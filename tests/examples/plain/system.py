@@ -16,7 +16,7 @@ import httpx
 
 from dockyard_cli.local.ports import free_port
 from tests.architecture.source_files import ROOT
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 PLAIN = ROOT / "examples/plain"

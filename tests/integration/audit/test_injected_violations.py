@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-import asyncpg
 import pytest
 import pytest_asyncio
 
@@ -15,7 +14,7 @@ from shop_cli.audit.records import AuditRecords
 from shop_cli.audit.rules import FindingsAccumulator
 from shop_cli.audit.runner import guarantees
 from shop_cli.audit.snapshot_reader import read_records
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory, execute
 
 SERVICES_DIR = Path(__file__).parents[3] / "services"
 
@@ -241,13 +240,6 @@ async def databases(make_database: DatabaseFactory) -> dict[str, str]:
         name: await make_database(f"audit-{name}", SERVICES_DIR / name / "migrations", statements)
         for name, statements in CLEAN_ORDER_SQL.items()
     }
-
-
-async def execute(url: str, *statements: str) -> None:
-    connection = await asyncpg.connect(url)
-    for statement in statements:
-        await connection.execute(statement)
-    await connection.close()
 
 
 async def read_chunks(urls: Mapping[str, str]) -> list[AuditRecords]:

@@ -11,7 +11,7 @@ from dockyard.audit import Databases, InFlight, Violation, audit, invariant, wai
 from dockyard.audit.findings import Finding
 from dockyard.audit.scan import MAX_SCANS
 from dockyard.errors import UnavailableError
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 INSERT_SAGA = """

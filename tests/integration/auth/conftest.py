@@ -4,10 +4,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.auth.issuer import Issuer, trusting
 from tests.support.running_service import RunningService
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.page_tokens import decode_page_token, encode_page_token
 from dockyard.request.metadata import current_request
 from dockyard.resilience.admission_http import rate_limit
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 
 USERS = [Security(authenticate)]

@@ -26,9 +26,9 @@ from dockyard.participant.servicer import PARTICIPANT_SERVICE
 from dockyard.saga.coordinator.outcome_service import COORDINATOR_SERVICE
 from dockyard.v1 import coordination_pb2_grpc, participant_pb2_grpc
 from dockyard_cli.commands.call import GrpcCallError, ReflectionClient
-from tests.conftest import DatabaseFactory
 from tests.integration.auth.issuer import Issuer
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import AUTH_SETTINGS, PEER_METADATA, metadata
 
 

@@ -21,9 +21,9 @@ from dockyard.v1 import (
     participant_pb2_grpc,
 )
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, issue_certificate
-from tests.conftest import DatabaseFactory
 from tests.integration.participant.hotels import Rooms
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_METADATA, metadata
 
 Metadata = Sequence[tuple[str, str]]

@@ -15,12 +15,12 @@ from dockyard.clock import SystemClock, sortable_id
 from dockyard.jobs.queue import JobQueue
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.testing.deadlines import MOVES
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.support.checkout_event_helpers import publish
 from tests.support.event_delivery import deliver, read_outbox
 from tests.support.running_service import RunningService, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 
 

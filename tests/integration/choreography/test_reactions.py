@@ -31,10 +31,10 @@ from dockyard.participant.action_command import ActionCommand, Pending, outcome_
 from dockyard.participant.action_handler import ActionHandler
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.telemetry.tracing import parse_trace_id
-from tests.conftest import DatabaseFactory
 from tests.support.choreographies import join_step
 from tests.support.event_delivery import deliver, read_outbox
 from tests.support.running_service import COUNT_LOCK_WAITERS, rows
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.timeouts import with_test_timeouts
 from tests.support.tokens import AUTH_SETTINGS
 from tests.support.waiting import until

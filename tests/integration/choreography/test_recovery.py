@@ -11,10 +11,10 @@ import pytest
 from dockyard import Action, ConflictError, NotFoundError, Service, Transaction, UnavailableError
 from dockyard.choreography import Choreography
 from dockyard.saga import Failure
-from tests.conftest import DatabaseFactory
 from tests.support.choreographies import join_step
 from tests.support.running_service import RunningService, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 from tests.support.waiting import until, work_for
 

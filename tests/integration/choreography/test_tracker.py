@@ -24,10 +24,10 @@ from examples.how_to.tracked_choreography import (
     statuses,
     stays,
 )
-from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import serve_participant
 from tests.support.event_delivery import deliver, read_outbox
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 
 HOUR = timedelta(hours=1)

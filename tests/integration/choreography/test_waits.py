@@ -9,10 +9,10 @@ import pytest
 
 from dockyard import Action, Service, Transaction
 from dockyard.choreography import Choreography, ChoreographyStep
-from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import serve_participant
 from tests.support.event_delivery import deliver
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 
 EVENTS: dict[str, Any] = {

@@ -16,6 +16,7 @@ from dockyard.clock import SystemClock
 from dockyard.messaging.event_envelopes import OutgoingEvent
 from dockyard.messaging.redis_streams import GROUP_PREFIX, OFFSET_KEY, STREAM_PREFIX
 from dockyard.messaging.topics import published_streams, stream_for
+from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.ports import free_port
@@ -26,6 +27,7 @@ from shop_cli.audit.transaction_index import GuaranteeViolation
 from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key, full_access_headers
 from tests.integration.coordination.timeline_truth import find_untruths
 from tests.support.coordination_modes import (
+    ALL_MODES,
     CHOREOGRAPHED,
     NAIVE,
     ORCHESTRATED,
@@ -34,6 +36,7 @@ from tests.support.coordination_modes import (
 )
 from tests.support.event_delivery import insert_into_outbox
 from tests.support.forked_service import ForkedService
+from tests.support.platform_factory import PlatformFactory
 from tests.support.shop_topics import list_topics
 
 SAFE_COORDINATIONS = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
@@ -47,6 +50,29 @@ PENDING_MESSAGES_QUERY = """
     SELECT attributes->>'id' FROM dockyard.jobs
      WHERE attributes ? 'stream' AND (kind, key) NOT IN (SELECT kind, key FROM dockyard.jobs WHERE parked)
 """
+
+# Shorten payment recovery, and extend the timeouts that a busy machine or several restarts could trip. Polling
+# would hide a lost webhook.
+SETTINGS = {
+    "order": {
+        "coordination_modes": ALL_MODES,
+        "choreography_deadline_seconds": "120",
+        "audit_trail_timeout_seconds": "10",
+    },
+    "payment": {
+        "recovery_min_age_seconds": "1",
+        "recovery_interval_seconds": "0.5",
+        "confirmation_poll_seconds": "3600",
+    },
+    "psp": {"late_webhook_seconds": "1"},
+}
+
+SOLD_OUT_PRODUCT = {
+    "sku": "unobtainable",
+    "name": "Unobtainable",
+    "price": {"minor_units": 100, "currency": "EUR"},
+    "on_hand": 0,
+}
 
 
 class ContractViolationError(AssertionError):
@@ -609,3 +635,18 @@ async def _write_to_outbox(url: str, event: OutgoingEvent) -> None:
         await insert_into_outbox(connection, event)
     finally:
         await connection.close()
+
+
+@contextmanager
+def open_harness(start_platform: PlatformFactory, **options: Any) -> Iterator[CoordinationHarness]:
+    """Start all services, add a sold-out product, and yield a test harness that can kill the services."""
+    with start_platform(PlatformOptions(provision_only=True, **options)) as platform:
+        shop = PlatformClient(platform)
+        harness = CoordinationHarness(platform, shop, SETTINGS)
+        harness.open()
+        harness.shop.post(
+            "inventory", "/v1/products", {"products": [SOLD_OUT_PRODUCT]}
+        ).raise_for_status()
+        yield harness
+        harness.close()
+        shop.close()

@@ -18,11 +18,11 @@ from dockyard.saga.log.writer import WAIT_WRITES, saga_failpoints
 from order.checkout.coordinator import CHECKOUT_SAGAS
 from order.domain import ORCHESTRATED
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
-from tests.conftest import KILLED
 from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
 from tests.integration.coordination.harness import CoordinationHarness
-from tests.integration.coordination.test_three_d_secure_crashes import WAIT_CRASHES
+from tests.integration.coordination.three_d_secure_paths import WAIT_CRASHES
 from tests.support.coordination_modes import CHOREOGRAPHED, TCC, TWO_PHASE
+from tests.support.summary_sections import KILLED
 
 PLANS = {coordination: compile_saga(saga).plan for coordination, saga in CHECKOUT_SAGAS.items()}
 SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}

@@ -24,10 +24,10 @@ from dockyard import (
 from dockyard.audit import audit
 from dockyard.choreography import Choreography, ChoreographyStep
 from examples.how_to import refunds
-from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import until_joined
 from tests.support.event_delivery import deliver
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET, bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

@@ -22,7 +22,7 @@ from tests.integration.coordinator.loans import (
     new_saga,
     one_night,
 )
-from tests.integration.coordinator.test_cli import TransactionCliRunner
+from tests.integration.coordinator.transaction_cli import TransactionCliRunner
 from tests.integration.coordinator.trips import (
     BROKEN,
     RESERVE_ROOM,

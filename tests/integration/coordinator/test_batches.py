@@ -27,8 +27,8 @@ from dockyard import (
 from dockyard.audit.scan import wait_until_settled
 from dockyard.errors import StartupError
 from dockyard.testing import simulate
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 FAST = RetryPolicy(max_attempts=2, first_delay_seconds=0.001)

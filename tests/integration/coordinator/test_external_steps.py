@@ -31,7 +31,7 @@ from tests.integration.coordinator.trips import (
     TripRequest,
     Trips,
 )
-from tests.integration.participant.test_retention import old_ids
+from tests.integration.participant.old_keys import old_ids
 from tests.support.running_service import rows
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

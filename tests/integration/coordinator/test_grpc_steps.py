@@ -27,9 +27,8 @@ from dockyard import (
 from dockyard.errors import NotRepeatableError
 from dockyard.resilience import GrpcServiceClient
 from dockyard_cli.local.ports import free_port
-from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import Script, TripRequest
-from tests.integration.participant.test_parked_calls import list_calls, repair
+from tests.integration.participant.parked_calls import list_calls, repair
 from tests.support.outside_grpc_server import (
     FAST_RECONNECT,
     Bank,
@@ -40,6 +39,7 @@ from tests.support.outside_grpc_server import (
     use_new_breaker,
 )
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

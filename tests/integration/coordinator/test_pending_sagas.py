@@ -14,19 +14,19 @@ from dockyard.participant.retention import start_transaction_purge
 from dockyard.saga import PendingStep
 from dockyard.testing.deadlines import advance_deadlines
 from dockyard_cli.local.ports import free_port
-from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import until_joined
+from tests.integration.participant.old_keys import age, old_ids
+from tests.integration.participant.parked_calls import repair
 from tests.integration.participant.reviews import (
     TIMEOUT,
     ReviewingConsulate,
     create_service,
     declare_apply,
 )
-from tests.integration.participant.test_parked_calls import repair
-from tests.integration.participant.test_pending_actions import ADVANCE
-from tests.integration.participant.test_retention import age, old_ids
+from tests.integration.participant.reviews_replica import ADVANCE
 from tests.integration.participant.visas import APPLY, SEED_SQL, Application, Visa
 from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

@@ -29,9 +29,9 @@ from dockyard.saga.steps.local import LocalStepRunner
 from dockyard.v1 import participant_pb2
 from tests.integration.coordinator.trips import TWO_ATTEMPTS, Trips, until_joined
 from tests.integration.edge.servers import serve_grpc
-from tests.integration.participant.conftest import hotels_url
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms
 from tests.integration.participant.hotels import service as hotels_service
+from tests.integration.participant.hotels_fixtures import hotels_url
 from tests.support.running_service import RunningService, run_service
 from tests.support.tokens import bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from dockyard import Resource, Service, ServiceContext
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest.fixture

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
@@ -27,7 +26,6 @@ from dockyard.grpc.multiplexer import GrpcCommandMultiplexer, StreamLostError
 from dockyard.grpc.server import create_server
 from dockyard.grpc.streams import MAX_STREAMS
 from dockyard.participant import servicer
-from dockyard.participant.action import Action
 from dockyard.participant.grpc_commands import MAX_COMMANDS
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.request.metadata import Deadline
@@ -41,20 +39,12 @@ from dockyard.testing.fault_proxy import FaultProxy
 from dockyard.timeouts import FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.fakes.manual_clock import ManualClock
+from tests.integration.edge.echo_commands import ECHO, Name, command
 from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
-from tests.support.participant_commands import make_command
 from tests.support.tokens import allow_all
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CLOCK = SystemClock()
-
-
-@dataclass(frozen=True)
-class Name:
-    text: str
-
-
-ECHO = Action("hotels", "echo", request=Name, result=Name)
 
 
 class EchoParticipant:
@@ -99,10 +89,6 @@ def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
     return RemoteParticipant(
         "trips", create_command_batcher(GrpcServiceClient("hotels", peer), CLOCK)
     )
-
-
-def command(name: str) -> participant_pb2.Command:
-    return make_command(ECHO, Name(name), name)
 
 
 def result_name(result: participant_pb2.Result) -> str:

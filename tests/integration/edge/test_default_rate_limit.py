@@ -10,9 +10,9 @@ from fastapi import Depends, Security
 from dockyard import IdempotencyKey, Service, Transaction, authenticate, rate_limit
 from dockyard.auth import allow_users, current_caller
 from shop.order.v1 import order_pb2, order_pb2_grpc
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer, sign_in
 
 service = Service("limited")

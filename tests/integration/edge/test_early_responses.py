@@ -20,9 +20,9 @@ from dockyard import Service, Transaction, UnavailableError, anonymous
 from dockyard.auth import protect
 from examples.how_to import fastapi_dependencies
 from examples.how_to.fastapi_dependencies import Wallet
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.support.running_service import parse_problem, rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.timeouts import with_test_timeouts
 
 OPEN = [Security(anonymous)]

@@ -20,10 +20,10 @@ from starlette.websockets import WebSocket
 from websockets.asyncio.client import connect
 
 from dockyard import Service, Transaction, anonymous
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
-from tests.integration.handlers.test_handler_isolation import Note
+from tests.integration.handlers.handler_kinds import Note
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 NAMES = "SELECT name FROM heroes ORDER BY name"
 RESET = "DELETE FROM heroes WHERE name <> 'Ada'"

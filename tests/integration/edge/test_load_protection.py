@@ -16,8 +16,8 @@ from dockyard.resilience import AdmissionController, admission_control, admit
 from dockyard.resilience.admission_http import priority
 from dockyard.resilience.backpressure import Backpressure
 from dockyard.resilience.gcra import REPLAY_QUOTA_FACTOR
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.timeouts import with_test_timeouts
 from tests.support.tokens import AUTH_SETTINGS, bearer
 

@@ -23,8 +23,8 @@ from dockyard.participant import servicer
 from dockyard.request.memory_budget import MIB
 from dockyard.timeouts import FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
+from tests.integration.edge.echo_commands import command
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_grpc, serve_http
-from tests.integration.edge.test_command_streams import command
 from tests.support.hostile_clients import (
     GrpcAttack,
     Http2Connection,

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.unit.participant.test_command_isolation import Hotels, hotels
+from tests.unit.participant.echo_participant import Hotels, hotels
 
 __all__ = ["hotels"]
 

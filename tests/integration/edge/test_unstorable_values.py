@@ -10,8 +10,8 @@ from pydantic import BaseModel
 from sqlalchemy import text
 
 from dockyard import IdempotencyKey, Service, Transaction, authenticate
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 
 INSERT = text("INSERT INTO lamps VALUES (:name, :watts, :price, :details)")
 VALID = {"name": "desk", "watts": 40, "price": 9.5, "details": "{}"}

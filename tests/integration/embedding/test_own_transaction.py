@@ -33,8 +33,8 @@ from dockyard import (
 )
 from dockyard.errors import StartupError
 from dockyard_cli.local.ports import free_port
-from tests.conftest import DatabaseFactory
 from tests.support import kept_connections
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.timeouts import with_test_timeouts
 from tests.support.tokens import AUTH_SETTINGS, bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS

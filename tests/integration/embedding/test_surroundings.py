@@ -17,7 +17,7 @@ from sqlalchemy.orm import DeclarativeBase, Session
 from dockyard import Saga, SagaRun, Service, Transaction
 from dockyard.settings import InvalidSettingsError
 from dockyard_cli.local.ports import free_port
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.timeouts import with_test_timeouts
 from tests.support.tokens import AUTH_SETTINGS
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS

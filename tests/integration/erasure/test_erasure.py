@@ -35,7 +35,6 @@ from dockyard.jobs.table import Job, append_jobs
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.event_queue import to_job
 from examples.how_to import erasure as guide
-from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (
     ANSWER,
     ERASED,
@@ -58,6 +57,7 @@ from tests.support.jobs import run_jobs
 from tests.support.running_service import RunningService, rows, run_service
 from tests.support.server_processes import NAMESPACE
 from tests.support.stored_text import keys_with, tables_with
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

@@ -6,8 +6,8 @@ from typing import Any
 from sqlalchemy import text
 
 from dockyard import Action, RejectedError, Saga, SagaRun, Service, Transaction
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 LEFT_OPEN = """

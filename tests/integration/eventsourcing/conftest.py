@@ -3,8 +3,8 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from dockyard.db.database import Database
-from tests.conftest import DatabaseFactory
 from tests.integration.eventsourcing.trips import TripService, run_trips
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest_asyncio.fixture

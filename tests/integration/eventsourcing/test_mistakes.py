@@ -19,7 +19,7 @@ from dockyard import (
     StartupError,
     Transaction,
 )
-from tests.integration.eventsourcing.test_rebuild import SELECT_SCHEMAS, book, rebuild
+from tests.integration.eventsourcing.rebuilds import SELECT_SCHEMAS, book, rebuild
 from tests.integration.eventsourcing.trips import (
     EventCount,
     Invoice,

@@ -23,41 +23,21 @@ from dockyard.eventsourcing.rebuild import (
     RebuildProgress,
 )
 from dockyard.process import failpoints
-from tests.conftest import DatabaseFactory
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
+from tests.integration.eventsourcing.rebuilds import SELECT_SCHEMAS, SELECT_TRIPS, book, rebuild
 from tests.integration.eventsourcing.trips import Base, Trip, TripRow, TripService, run_trips
 from tests.support.forked_service import EXIT_TIMEOUT_SECONDS, context
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # Small, so that a few trips fill several batches.
 BATCH_SIZE = 7
-SELECT_TRIPS = "SELECT id, status, city FROM trip_rows JOIN stop_rows ON trip_id = id ORDER BY id"
-SELECT_SCHEMAS = "SELECT FROM pg_namespace WHERE nspname LIKE 'rebuilding%'"
 
 
 @pytest.fixture(autouse=True)
 def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpoint, "MAX_BATCH_SIZE", BATCH_SIZE)
-
-
-async def rebuild(
-    projection: Projection, key: str = "a key", *, force: bool = False
-) -> RebuildProgress:
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while not (progress := await projection.rebuild(key, force=force)).is_done:
-            pass
-    return progress
-
-
-async def book(trips: TripService, prefix: str, count: int) -> list[tuple[str, str, str]]:
-    """Request and confirm trips, wait for the read model, and return the rows that it should have for them."""
-    trip_ids = [f"{prefix}{number:02}" for number in range(count)]
-    for trip_id in trip_ids:
-        await trips.request(trip_id, "Oslo")
-        await trips.confirm(trip_id)
-    await trips.view.catch_up(timeout_seconds=WAIT_TIMEOUT_SECONDS)
-    return [(trip_id, "confirmed", "Oslo") for trip_id in trip_ids]
 
 
 @asynccontextmanager

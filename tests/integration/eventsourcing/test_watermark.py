@@ -11,7 +11,6 @@ import pytest
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.eventsourcing.store import AppendRequest, NewEvent, PostgresEventStore
-from tests.conftest import DatabaseFactory
 from tests.integration.eventsourcing.event_store_helpers import (
     NOON,
     append_events,
@@ -20,7 +19,7 @@ from tests.integration.eventsourcing.event_store_helpers import (
     read_page,
     visible_events,
 )
-from tests.support.temp_databases import rolled_back
+from tests.support.temp_databases import DatabaseFactory, rolled_back
 
 WRITERS = 6
 TRANSACTIONS = 60

@@ -1,5 +1,5 @@
 """The fixtures of the hotels service."""
 
-from tests.integration.participant.conftest import hotels, hotels_url
+from tests.integration.participant.hotels_fixtures import hotels, hotels_url
 
 __all__ = ["hotels", "hotels_url"]

@@ -12,9 +12,9 @@ from sqlalchemy import func, select, text
 from sqlalchemy.exc import DBAPIError
 
 from dockyard import Service, Transaction
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_handler_isolation import NOTES, Note
+from tests.integration.handlers.handler_kinds import NOTES, Note
 from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 SEED_SQL = ("CREATE TABLE wallets AS SELECT generate_series(1, 2) AS id, 0 AS balance",)

@@ -13,8 +13,8 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, relationship
 
 from dockyard import Service, UnavailableError
 from dockyard.errors import VersionConflictError
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 SEED_SQL = (
     """

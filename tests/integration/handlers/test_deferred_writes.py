@@ -11,8 +11,8 @@ from dockyard.context.unit_of_work import UnitOfWork, open_unit
 from dockyard.handlers.executor import Executor
 from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.watchdog import Invocation
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 
 SEED_SQL = (
     "CREATE TABLE notes (name text, source text CHECK (name || source <> 'unwritabledeferred'))",

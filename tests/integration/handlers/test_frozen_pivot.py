@@ -10,8 +10,8 @@ import pytest
 from sqlalchemy import text
 
 from dockyard import Saga, SagaRun, Service, Transaction
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
 SAGA_ID = "trip_0192f3c1a5b37cde8f0123456789abcd"

@@ -8,8 +8,8 @@ from sqlalchemy import ForeignKey, func, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import RejectedError, Service, Transaction
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 SEATS = 5

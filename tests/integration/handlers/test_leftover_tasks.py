@@ -11,7 +11,7 @@ from sqlalchemy import select, text
 from dockyard import RejectedError, Service, Transaction
 from dockyard.handlers.invocations import invoke_handlers
 from dockyard.handlers.watchdog import Invocation, run_handler
-from tests.integration.handlers.test_handler_isolation import Note, Notebook
+from tests.integration.handlers.handler_kinds import Note, Notebook
 from tests.integration.participant.hotels import Hotel
 from tests.support.running_service import describe, run_service, together
 

@@ -8,11 +8,10 @@ from typing import Any
 
 import asyncpg
 import pytest
-from sqlalchemy import ForeignKey, PickleType, inspect, select, text, update
-from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy import inspect, select, text, update
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import DeclarativeBase, Mapped, defer, mapped_column, relationship
+from sqlalchemy.orm import defer
 from sqlalchemy.orm.attributes import flag_modified
 
 from dockyard import (
@@ -26,49 +25,13 @@ from dockyard import (
 )
 from dockyard.db import lost_updates
 from dockyard.handlers import executor, setbacks
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note, Notebook
+from tests.integration.handlers.handler_kinds import ONE_ATTEMPT, WRITE, Note, Notebook
+from tests.integration.handlers.wallets import SEED_SQL, Card, Savings, Wallet
 from tests.support.running_service import RunningService, describe, rows, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
-SEED_SQL = (
-    "CREATE TABLE wallets (id int PRIMARY KEY, balance int, reserved int, tags jsonb, rate float, owner bytea)",
-    "INSERT INTO wallets VALUES (1, 10, 0, '[]', 'NaN')",
-    "CREATE TABLE savings AS SELECT 1 AS id, 0 AS bonus",
-    "CREATE TABLE cards AS SELECT 1 AS id, 1 AS wallet_id, 0 AS uses",
-)
 DEPOSIT, USE_CARD = "UPDATE wallets SET balance = balance + 100", "UPDATE cards SET uses = uses + 1"
-
-
-class Base(DeclarativeBase):
-    pass
-
-
-class Card(Base):
-    __tablename__ = "cards"
-
-    id: Mapped[int] = mapped_column(primary_key=True)
-    wallet_id: Mapped[int] = mapped_column(ForeignKey("wallets.id"))
-    uses: Mapped[int]
-
-
-class Wallet(Base):
-    __tablename__ = "wallets"
-
-    id: Mapped[int] = mapped_column(primary_key=True)
-    balance: Mapped[int]
-    reserved: Mapped[int]
-    tags: Mapped[list[str]] = mapped_column(JSONB)
-    rate: Mapped[float]
-    owner: Mapped[Any] = mapped_column(PickleType)
-    cards: Mapped[list[Card]] = relationship(cascade="all, delete-orphan", lazy="selectin")
-
-
-class Savings(Wallet):
-    __tablename__ = "savings"
-
-    id: Mapped[int] = mapped_column(ForeignKey("wallets.id"), primary_key=True)
-    bonus: Mapped[int]
 
 
 Write = Callable[[AsyncSession, Savings], Awaitable[None]]

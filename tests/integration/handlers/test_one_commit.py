@@ -23,7 +23,7 @@ from dockyard import (
 )
 from dockyard.db import Connection
 from tests.integration.handlers.bad_handlers import CATALOGUE, Behaviour
-from tests.integration.handlers.test_handler_isolation import (
+from tests.integration.handlers.handler_kinds import (
     KINDS,
     NOTES_TABLE,
     Note,

@@ -23,10 +23,10 @@ from dockyard import (
     UnavailableError,
     authenticate,
 )
-from tests.conftest import DatabaseFactory
 from tests.integration.handlers.bad_handlers import SEED_SQL
-from tests.integration.handlers.test_handler_isolation import ONE_ATTEMPT, WRITE, Note
+from tests.integration.handlers.handler_kinds import ONE_ATTEMPT, WRITE, Note
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 SELECT_REFUSALS = "SELECT FROM dockyard.barrier WHERE convert_from(result, 'utf8') LIKE '%refused%'"

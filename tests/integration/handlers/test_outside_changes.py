@@ -16,7 +16,7 @@ from sqlalchemy import text
 
 from dockyard import Service, Transaction
 from dockyard.resilience import CircuitBreaker, ResilientTransport, read_only_calls
-from tests.integration.handlers.test_handler_isolation import run_notes
+from tests.integration.handlers.handler_kinds import run_notes
 from tests.support.running_service import run_service
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

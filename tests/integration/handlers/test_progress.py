@@ -14,8 +14,8 @@ from dockyard import Action, Service, Transaction, UnavailableError
 from dockyard.db import Connection
 from dockyard.handlers import executor
 from dockyard.handlers.watchdog import Invocation, run_handler
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import describe, rows, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 SEED_SQL = ("CREATE TABLE counters AS SELECT generate_series(1, 100) AS id, 0 AS value",)

@@ -1,7 +1,7 @@
 """Tests of how invocations share connections and wait for their turn, while others are slow, blocked or cancelled."""
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import pytest
 from sqlalchemy import text
@@ -12,42 +12,15 @@ from dockyard.batching.batcher import MONOTONIC
 from dockyard.errors import LockTimeoutError
 from dockyard.handlers import executor
 from dockyard.request.metadata import current_request
+from tests.integration.handlers.gated_rooms import Gate, Rooms, set_free
 from tests.support.running_service import describe, rows, run_service, together
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
-SET_FREE = text("UPDATE hotels SET free = :free WHERE name = :name")
 SLEEP = text("SELECT pg_sleep(600)")
 HAS_QUEUED = "SELECT 1 FROM dockyard.saga_log WHERE saga_id = $1 AND entry->>'kind' = 'queued'"
 LONG = WAIT_TIMEOUT_SECONDS
 # With the default pool size.
 INVOCATIONS_PER_HANDLER = 6
-
-
-@dataclass(frozen=True)
-class Rooms:
-    hotel: str = "alpha"
-    free: int = 0
-
-
-class Gate:
-    """A handler that waits until the gate is opened."""
-
-    def __init__(self) -> None:
-        self.opened = asyncio.Event()
-        self._arrivals = asyncio.Semaphore(0)
-
-    async def wait(self, tx: Transaction, request: object) -> None:
-        self._arrivals.release()
-        await self.opened.wait()
-
-    async def until_reached(self, times: int) -> None:
-        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            for _ in range(times):
-                await self._arrivals.acquire()
-
-
-async def set_free(tx: Transaction, rooms: Rooms) -> None:
-    await tx.session.execute(SET_FREE, {"name": rooms.hotel, "free": rooms.free})
 
 
 async def test_slow_invocations_do_not_keep_another_handler_from_waiting_for_a_row(

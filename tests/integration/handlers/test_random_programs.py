@@ -21,7 +21,6 @@ import pytest
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from dockyard import Service
-from tests.conftest import DatabaseFactory
 from tests.integration.handlers.random_program_bank import RIVAL_AMOUNT, Bank, Run, Runner, Tables
 from tests.integration.handlers.random_program_interpreter import CREATE_TABLES
 from tests.integration.handlers.random_programs import (
@@ -37,6 +36,7 @@ from tests.integration.handlers.random_programs import (
     rolls_back_savepoint,
 )
 from tests.support.running_service import rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import work_for
 
 # Some programs earn a warning, for example by deleting a row twice. It must not end them.

@@ -11,9 +11,9 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm.attributes import flag_modified
 
 from dockyard import Service, UnavailableError
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_row_locks import BALANCE, DEPOSIT, SEED_SQL, Account, Invoice
+from tests.integration.handlers.accounts import BALANCE, DEPOSIT, SEED_SQL, Account, Invoice
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 BACKEND_ID = text("SELECT pg_backend_pid()")
 REMEDY = r"only reads.*service\.command.*service\.transaction"

@@ -7,50 +7,18 @@ from functools import partial
 from typing import Any
 
 import pytest
-from sqlalchemy import ForeignKey, event, lambda_stmt, orm, select, text
-from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy import event, lambda_stmt, orm, select, text
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, relationship
 from sqlalchemy.orm.attributes import flag_modified
 
 from dockyard import Service, Transaction, UnavailableError
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_handler_isolation import Note
+from tests.integration.handlers.accounts import BALANCE, DEPOSIT, SEED_SQL, Account, Invoice
+from tests.integration.handlers.handler_kinds import Note
 from tests.support.running_service import RunningService, rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 
-SEED_SQL = (
-    "CREATE TABLE accounts AS SELECT 1 AS id, 100 AS balance, 0 AS credit, '[]'::jsonb AS tags",
-    "CREATE TABLE invoices AS SELECT generate_series(1, 2) AS id, 1 AS account_id, 0 AS amount",
-)
 RESET = "UPDATE accounts SET balance = 100, credit = 0, tags = '[]'"
-DEPOSIT = "UPDATE accounts SET balance = balance + 100"
-BALANCE = "SELECT balance FROM accounts"
-
-
-class Base(DeclarativeBase):
-    pass
-
-
-class Account(Base):
-    __tablename__ = "accounts"
-
-    id: Mapped[int] = mapped_column(primary_key=True)
-    balance: Mapped[int]
-    credit: Mapped[int] = mapped_column(deferred=True)
-    tags: Mapped[list[str]] = mapped_column(JSONB)
-    invoices: Mapped[list["Invoice"]] = relationship(back_populates="account")
-
-
-class Invoice(Base):
-    __tablename__ = "invoices"
-
-    id: Mapped[int] = mapped_column(primary_key=True)
-    account_id: Mapped[int] = mapped_column(ForeignKey("accounts.id"))
-    amount: Mapped[int]
-    account: Mapped[Account] = relationship(
-        back_populates="invoices", innerjoin=True, distinct_target_key=False
-    )
 
 
 Work = Callable[[AsyncSession], Awaitable[object]]

@@ -32,11 +32,11 @@ from dockyard.context.inputs import copy_input
 from dockyard.errors import VersionConflictError
 from dockyard.saga import PendingStep
 from dockyard.testing import simulate
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_lost_updates import SEED_SQL, Wallet
+from tests.integration.handlers.wallets import SEED_SQL, Wallet
 from tests.support.choreographies import join_step
 from tests.support.event_delivery import deliver, read_outbox
 from tests.support.running_service import describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 alone_and_grouped = pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])

@@ -13,10 +13,10 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from dockyard import RejectedError, Saga, Service, Transaction
 from dockyard.db import Connection
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_handler_isolation import NOTES, Note, Notebook
-from tests.integration.handlers.test_row_locks import Invoice
+from tests.integration.handlers.accounts import Invoice
+from tests.integration.handlers.handler_kinds import NOTES, Note, Notebook
 from tests.support.running_service import RunningService, describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 
 SEED_SQL = (
     "CREATE TABLE notes (name text)",

@@ -13,8 +13,8 @@ from sqlalchemy.dialects.postgresql import insert
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import RejectedError, Service, Transaction
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 
 RESET = """
     WITH deleted AS (DELETE FROM counters WHERE id > 1)

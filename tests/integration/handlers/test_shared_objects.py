@@ -46,8 +46,8 @@ from sqlalchemy.orm import (
 from sqlalchemy.orm.attributes import flag_modified
 
 from dockyard import RejectedError, Service, Transaction
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import describe, run_service, together
+from tests.support.temp_databases import DatabaseFactory
 
 SEED_SQL = (
     "CREATE TABLE shows (id int PRIMARY KEY, sold int, price numeric(10, 2), status text)",

@@ -22,9 +22,9 @@ from sqlalchemy.ext.asyncio import (
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, relationship, selectinload
 
 from dockyard import Service, Transaction
-from tests.conftest import DatabaseFactory
-from tests.integration.handlers.test_handler_isolation import Note
+from tests.integration.handlers.handler_kinds import Note
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 SEED_SQL = (
     "CREATE TABLE teams AS SELECT 1 AS id",

@@ -25,10 +25,10 @@ from dockyard.context.unit_of_work import open_unit
 from dockyard.handlers.keyed_locks import KeyedLocks
 from dockyard.idempotency.barrier import Operation
 from dockyard.request.metadata import ClientDisconnectFlag, RequestMetadata, use_request_metadata
-from tests.integration.handlers.test_queues import Gate, Rooms, set_free
+from tests.integration.handlers.gated_rooms import Gate, Rooms, set_free
 from tests.support.running_service import RunningService, describe, run_service, together
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
-from tests.unit.saga.test_scheduler import http_error
+from tests.unit.saga.scheduler_harness import http_error
 
 UPDATE, CALL = Action("hotels", "update", request=Rooms), Action("hotels", "call", request=Rooms)
 SELECT_FREE = "SELECT free FROM hotels WHERE name = 'alpha'"

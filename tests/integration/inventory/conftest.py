@@ -2,8 +2,8 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import InventoryHarness, serve_inventory
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest_asyncio.fixture

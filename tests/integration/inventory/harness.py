@@ -12,7 +12,6 @@ from shop.actions import DEDUCT_STOCK
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.scopes import CATALOGUE
-from tests.conftest import DatabaseFactory
 from tests.support.participant_commands import (
     CONFIRM,
     DO,
@@ -24,6 +23,7 @@ from tests.support.participant_commands import (
     summarise,
 )
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import sign_in
 
 Mode: TypeAlias = participant_pb2.ExecutionMode.ValueType

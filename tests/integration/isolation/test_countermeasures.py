@@ -10,7 +10,6 @@ from typing import NamedTuple
 import pytest
 
 from dockyard import RejectedError, Saga, Service
-from tests.conftest import DatabaseFactory
 from tests.integration.isolation.checkouts import (
     STOCK_DDL,
     BookShipment,
@@ -21,6 +20,7 @@ from tests.integration.isolation.checkouts import (
     restoring_checkout,
 )
 from tests.support.running_service import rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 Checkout = Callable[[BookShipment], Saga[Order]]

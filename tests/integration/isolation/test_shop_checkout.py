@@ -9,14 +9,14 @@ from dataclasses import replace
 
 import pytest
 
-from tests.conftest import PlatformFactory
 from tests.e2e.platform_client import SERVED_ADDRESS, fresh_key
-from tests.integration.coordination.conftest import open_harness
 from tests.integration.coordination.harness import (
     SAFE_COORDINATIONS,
     CoordinationHarness,
     SyncDatabaseClient,
+    open_harness,
 )
+from tests.support.platform_factory import PlatformFactory
 
 pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("shop-isolation")]
 

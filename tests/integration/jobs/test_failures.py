@@ -35,13 +35,13 @@ from dockyard.messaging.event_queue import to_job
 from dockyard.participant.action_command import ActionCommand
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
-from tests.conftest import DatabaseFactory
-from tests.integration.participant.test_hold_resolution import EXPIRE_HOLDS, FixedCoordinator
+from tests.integration.participant.expired_holds import EXPIRE_HOLDS, FixedCoordinator
 from tests.support.jobs import pass_time, run_jobs
 from tests.support.running_service import RunningService, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
-from tests.unit.saga.test_scheduler import http_error
+from tests.unit.saga.scheduler_harness import http_error
 
 KINDS = {
     "timer": "timer:work",

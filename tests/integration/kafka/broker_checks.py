@@ -32,15 +32,15 @@ from dockyard.kafka.settings import KafkaSettings
 from dockyard.process import lag_registry
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import HOST
-from tests.conftest import DatabaseFactory, PlatformFactory
-from tests.e2e.conftest import open_shop
-from tests.e2e.platform_client import STOCK
+from tests.e2e.platform_client import STOCK, open_shop
 from tests.integration.kafka import write_bad_header
 from tests.integration.kafka.broker import JARS, PASSWORD, USER, Broker
 from tests.integration.kafka.relay import CREATE_EFFECTS, READINGS, Reading, create_relay
 from tests.support.forked_service import ForkedService, is_ready
+from tests.support.platform_factory import PlatformFactory
 from tests.support.running_service import RunningService, rows, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import ISSUER
 from tests.support.waiting import eventually, until
 

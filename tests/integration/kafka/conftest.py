@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.conftest import DatabaseFactory
 from tests.integration.kafka.relay import CREATE_EFFECTS
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from dockyard.db.schema import create_revision
 from dockyard.personal_data import ERASE_ACTION_NAME
 from dockyard_cli.check.inspect_service import check_migrations
 from dockyard_cli.system import SNAPSHOT_FILE_NAME
-from tests.conftest import DatabaseFactory
 from tests.examples.travel_copy import copy_travel
-from tests.integration.local.test_platform_cli import error_message, run_cli
+from tests.support.cli_processes import error_message, run_cli
+from tests.support.temp_databases import DatabaseFactory
 
 MAIN = """
 from pydantic import BaseModel

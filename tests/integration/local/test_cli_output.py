@@ -21,8 +21,8 @@ import pytest
 from dockyard_cli.cli import main
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
-from tests.conftest import PlatformFactory
-from tests.integration.local.test_platform_cli import DOCKYARD, clean_environ
+from tests.support.cli_processes import DOCKYARD, clean_environ
+from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.sweep, pytest.mark.xdist_group("cli-output")]

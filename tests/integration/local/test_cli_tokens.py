@@ -18,7 +18,7 @@ from dockyard_cli.api_client import find_platform_at
 from dockyard_cli.remote_deployment import RemoteDeployment, ServiceAddress
 from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from tests.integration.edge.servers import serve_http
-from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
+from tests.support.cli_processes import error_message, run_cli, run_json
 from tests.support.tokens import ISSUER, allow_all
 
 SERVICE = "shop.inventory.v1.InventoryService"

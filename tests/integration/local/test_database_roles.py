@@ -22,7 +22,7 @@ from dockyard_cli.local.database_provisioning import (
     provision_databases,
 )
 from dockyard_cli.local.state import DatabaseUrls
-from tests.integration.eventsourcing.test_rebuild import SELECT_TRIPS, book, rebuild
+from tests.integration.eventsourcing.rebuilds import SELECT_TRIPS, book, rebuild
 from tests.integration.eventsourcing.trips import run_trips
 from tests.support.database_attacks import find_successful_attacks
 from tests.support.temp_databases import TempDatabaseManager

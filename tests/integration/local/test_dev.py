@@ -24,13 +24,8 @@ from dockyard.clock import SystemClock
 from dockyard.process.liveness import is_alive
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
-from tests.conftest import private_port_offset
-from tests.integration.local.test_platform_cli import (
-    clean_environ,
-    error_message,
-    run_cli,
-    run_json,
-)
+from tests.support.cli_processes import clean_environ, error_message, run_cli, run_json
+from tests.support.port_ranges import private_port_offset
 from tests.support.waiting import eventually
 
 # A start under pdb is several times slower, because pdb traces the imports.

@@ -13,8 +13,8 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.polling import wait_until
 from dockyard_cli.local.status import get_local_status
-from tests.conftest import private_port_offset
 from tests.support.disk_full_helpers import fill_disk, small_disk
+from tests.support.port_ranges import private_port_offset
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()

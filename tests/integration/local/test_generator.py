@@ -30,7 +30,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
 from tests.architecture.source_files import ROOT
 from tests.examples.travel_copy import copy_travel
-from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
+from tests.support.cli_processes import error_message, run_cli, run_json
 
 LOYALTY = NewService("loyalty", PARTICIPANT)
 GIT_URL = "git+ssh://git@git.example/dockyard.git@v1#subdirectory=libs"

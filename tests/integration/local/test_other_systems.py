@@ -12,8 +12,8 @@ import pytest
 
 from dockyard_cli.local import state
 from dockyard_cli.local.platform import LocalPlatform
-from tests.conftest import private_port_offset
-from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
+from tests.support.cli_processes import error_message, run_cli, run_json
+from tests.support.port_ranges import private_port_offset
 
 MAIN = """
 from pathlib import Path

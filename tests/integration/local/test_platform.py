@@ -29,7 +29,8 @@ from dockyard_cli.local.processes import wait_for_exit
 from dockyard_cli.local.service_config import claim_free_offset
 from dockyard_cli.local.status import get_local_status
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import RESTART_SLOT, PlatformFactory, private_port_offset
+from tests.support.platform_factory import PlatformFactory
+from tests.support.port_ranges import RESTART_SLOT, private_port_offset
 from tests.support.shop_system import SHOP
 from tests.support.temp_databases import TempDatabaseManager
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS

@@ -22,14 +22,18 @@ from dockyard.process.liveness import ProcessIdentity, identify_process, is_aliv
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
-from tests.conftest import private_port_offset
 from tests.examples.travel_copy import TRAVEL
-from tests.support import forked_module_runner
+from tests.support.cli_processes import (
+    COMMAND_TIMEOUT_SECONDS,
+    DOCKYARD,
+    clean_environ,
+    error_message,
+    run_cli,
+    run_json,
+)
+from tests.support.port_ranges import private_port_offset
 from tests.support.shop_system import SHOP
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
-
-DOCKYARD = (sys.executable, "-m", "dockyard_cli")
-COMMAND_TIMEOUT_SECONDS = 120
 
 
 @pytest.fixture
@@ -39,30 +43,6 @@ def home(server_directory: Path) -> Iterator[Path]:
     run_cli("down", "--home", str(path))
 
 
-def clean_environ(**variables: str) -> dict[str, str]:
-    """Return this process's environment without its `DOCKYARD_*` variables, with `variables` added."""
-    return {
-        name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")
-    } | variables
-
-
-def run_cli(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]":
-    return forked_module_runner.run(
-        "dockyard_cli",
-        *arguments,
-        environ=clean_environ(**variables),
-        timeout_seconds=COMMAND_TIMEOUT_SECONDS,
-    )
-
-
-def run_json(*arguments: str, **variables: str) -> dict[str, Any]:
-    """Run a CLI command with `--json`, assert that it succeeds, and return its parsed stdout."""
-    result = run_cli(*arguments, "--json", **variables)
-    assert result.returncode == 0, result.stderr
-    value: dict[str, Any] = json.loads(result.stdout)
-    return value
-
-
 def process_ids(status: dict[str, Any]) -> list[ProcessIdentity]:
     identities = [
         identify_process(pid)
@@ -70,15 +50,6 @@ def process_ids(status: dict[str, Any]) -> list[ProcessIdentity]:
     ]
     assert all(identities)
     return [item for item in identities if item]
-
-
-def error_message(result: "subprocess.CompletedProcess[str]", code: int) -> str:
-    """Assert that a CLI command failed with exit code `code`, and return its error line without the progress lines."""
-    assert result.returncode == code, result.stderr
-    assert result.stdout == ""
-    *progress, message = result.stderr.strip().splitlines()
-    assert all(line.startswith("· ") for line in progress), result.stderr
-    return message
 
 
 def test_up_status_logs_and_down_lifecycle(home: Path) -> None:

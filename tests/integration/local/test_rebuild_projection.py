@@ -8,10 +8,10 @@ import asyncpg
 import httpx
 import pytest_asyncio
 
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.integration.eventsourcing.trips import TripService, run_trips
-from tests.integration.local.test_platform_cli import run_cli
+from tests.support.cli_processes import run_cli
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import ISSUER, bearer
 
 

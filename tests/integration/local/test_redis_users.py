@@ -17,13 +17,8 @@ from dockyard_cli.deployment_secrets import REDIS_USERS_END, SecretsDirectory
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import redis_users, state
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from tests.integration.local.test_platform_cli import run_json
-from tests.integration.messaging.test_redis_failover_and_config import (
-    RedisServerStarter,
-    closing,
-    start_server,
-    url,
-)
+from tests.integration.messaging.redis_servers import RedisServerStarter, closing, start_server, url
+from tests.support.cli_processes import run_json
 from tests.support.shop_system import SHOP
 from tests.support.shop_topics import list_topics
 

@@ -22,7 +22,7 @@ from dockyard_cli.local.database_provisioning import provision_databases
 from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.remote_deployment import RemoteDeployment, audit_database_urls
 from shop_cli.audit.report import audit_databases
-from tests.integration.local.test_platform_cli import error_message, run_cli, run_json
+from tests.support.cli_processes import error_message, run_cli, run_json
 from tests.support.shop_system import SERVICES, SHOP, migrations_of
 from tests.support.temp_databases import RUN_ID, TempDatabaseManager
 from tests.support.tokens import ISSUER

@@ -1,18 +1,16 @@
 """Fixtures for messaging tests: a database with the outbox and inbox tables, and an empty broker."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
 
 from dockyard import Service, ServiceSettings
-from tests.conftest import DatabaseFactory
-from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
+from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness, ServiceFactory
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.timeouts import with_test_timeouts
 from tests.support.tokens import AUTH_SETTINGS
-
-ServiceFactory = Callable[[str], Awaitable[tuple[Service[ServiceSettings], ServiceSettings]]]
 
 
 @pytest.fixture

@@ -1,8 +1,8 @@
 """Test harness for messaging: an outbox, a relay, a broker, and two consumer groups that insert a row per event."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -10,7 +10,7 @@ from typing import Any
 import asyncpg
 from sqlalchemy import text
 
-from dockyard import ServiceSettings
+from dockyard import Service, ServiceSettings
 from dockyard.clock import Clock, SystemClock
 from dockyard.context.framework_context import FrameworkContext, open_context
 from dockyard.context.safeguards import ALL_SAFEGUARDS
@@ -44,6 +44,8 @@ EFFECTS_DDL = """
 INSERT_EFFECT = text(
     "INSERT INTO effects (consumer_group, event_id, subject) VALUES (:consumer_group, :event_id, :subject)"
 )
+
+ServiceFactory = Callable[[str], Awaitable[tuple[Service[ServiceSettings], ServiceSettings]]]
 
 
 class InstantSleepClock(ManualClock):
@@ -190,3 +192,13 @@ def ids(events: Collection[tuple[str, str]]) -> list[str]:
 
 async def no_op(connection: Connection, delivery: DeliveredEvent) -> None:
     pass
+
+
+@asynccontextmanager
+async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.Connection]:
+    """Yield a separate database connection for a concurrent outbox writer, and close it when the block ends."""
+    connection = await asyncpg.connect(harness.url)
+    try:
+        yield connection
+    finally:
+        await connection.close()

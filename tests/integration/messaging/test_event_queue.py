@@ -19,9 +19,9 @@ from dockyard.jobs.queue import CLAIM, JobQueue
 from dockyard.messaging import event_queue
 from dockyard.messaging.queue_lag import QueueLag
 from dockyard.process import lag_registry
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, rows, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 

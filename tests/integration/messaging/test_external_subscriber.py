@@ -27,10 +27,10 @@ from dockyard.telemetry.tracing import (
 from dockyard_cli.check.compatibility import find_changes
 from dockyard_cli.check.contracts import FORMAT, SystemContracts
 from dockyard_cli.check.declarations import describe_contracts
-from tests.conftest import DatabaseFactory
-from tests.integration.messaging.conftest import ServiceFactory
+from tests.integration.messaging.harness import ServiceFactory
 from tests.support.jobs import END_DELAYS
 from tests.support.running_service import RunningService, rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import in_trace
 from tests.support.waiting import until
 

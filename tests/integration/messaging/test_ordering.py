@@ -1,25 +1,17 @@
 """Tests that a trip's events are delivered in lock order, and an open transaction delays only its own events."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
-import asyncpg
-
-from tests.integration.messaging.harness import MessagingHarness, ids, make_event, numbered_events
+from tests.integration.messaging.harness import (
+    MessagingHarness,
+    ids,
+    make_event,
+    numbered_events,
+    writer_connection,
+)
 from tests.support.event_delivery import insert_into_outbox
 from tests.support.waiting import until
-
-
-@asynccontextmanager
-async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.Connection]:
-    """Yield a separate database connection for a concurrent outbox writer, and close it when the block ends."""
-    connection = await asyncpg.connect(harness.url)
-    try:
-        yield connection
-    finally:
-        await connection.close()
 
 
 async def write(connection: Any, id_: str, subject: str) -> None:

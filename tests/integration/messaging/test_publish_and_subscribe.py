@@ -28,7 +28,7 @@ from dockyard.telemetry.tracing import (
     restore_context,
     use_context,
 )
-from tests.integration.messaging.conftest import ServiceFactory
+from tests.integration.messaging.harness import ServiceFactory
 from tests.support.event_delivery import deliver
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 

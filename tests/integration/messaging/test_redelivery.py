@@ -15,8 +15,8 @@ from tests.integration.messaging.harness import (
     ids,
     numbered_events,
     run_until_idle,
+    writer_connection,
 )
-from tests.integration.messaging.test_ordering import writer_connection
 from tests.support.jobs import run_jobs
 
 TOUCH = text("UPDATE subjects SET touched = 1 WHERE subject = :subject")

@@ -2,9 +2,9 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.integration.order.operator_harness import Operator, open_operator
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest_asyncio.fixture

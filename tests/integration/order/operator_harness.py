@@ -12,9 +12,9 @@ import httpx
 from dockyard import UnavailableError
 from dockyard.clock import SystemClock
 from shop.checkout import PARTICIPANTS
-from tests.conftest import DatabaseFactory
 from tests.integration.coordinator.trips import FakeParticipant, serve_participant
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 
 

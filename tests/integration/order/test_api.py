@@ -1,57 +1,25 @@
 """Tests of the fully wired order service: the coordinator API and overload protection."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
-import grpc
-import httpx
 import pytest
 
 from dockyard.errors import OverloadedError
-from dockyard.grpc.client import call_unary
-from dockyard.http.server import HttpServerOptions
 from dockyard.resilience import admission
 from order.domain import ORCHESTRATED
 from order.limits import rate_limit
-from shop.kernel.v1 import kernel_pb2
-from shop.order.v1 import order_pb2, order_pb2_grpc
 from tests.integration.edge.servers import HTTP_OPTIONS
-from tests.integration.order.api_harness import ADDRESS, open_api
 from tests.integration.order.harness import open_orders
-from tests.support.tokens import bearer, sign_in
+from tests.integration.order.served_orders import (
+    order_body,
+    place_over_grpc,
+    post_order,
+    serve_order_service,
+)
+from tests.support.tokens import bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
-
-
-@asynccontextmanager
-async def serve_order_service(
-    url: str, http_options: HttpServerOptions = HTTP_OPTIONS, **settings: Any
-) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """Serve the order service with inventory, payment and shipping unreachable, and yield HTTP and gRPC clients."""
-    async with (
-        open_orders(url, background_tasks=True, **settings) as orders,
-        open_api(orders, http_options) as api,
-    ):
-        yield api.rest.client, api.channel
-
-
-def order_body(coordination: str) -> Mapping[str, Any]:
-    lines = [{"sku": "lamp", "quantity": 2}]
-    return {
-        "lines": lines,
-        "card_token": "tok_ok",
-        "ship_to": ADDRESS,
-        "coordination": coordination,
-    }
-
-
-async def post_order(
-    http: httpx.AsyncClient, coordination: str, prefer: str = "", key: str = "key"
-) -> httpx.Response:
-    headers = {"Idempotency-Key": key, "Prefer": prefer}
-    return await http.post("/v1/orders", json=order_body(coordination), headers=headers)
 
 
 async def test_location_header_includes_the_root_path(url: str) -> None:
@@ -176,17 +144,3 @@ async def test_retries_get_their_order_without_quota_or_capacity(
             first.json()["order_id"]
         }
         assert (await post_order(http, ORCHESTRATED, key="next")).status_code == 429
-
-
-async def place_over_grpc(
-    channel: grpc.aio.Channel, customer_id: str, coordination: str = ""
-) -> None:
-    request = order_pb2.PlaceOrderRequest(
-        idempotency_key="grpc",
-        lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
-        card_token="tok_ok",
-        ship_to=kernel_pb2.Address(**ADDRESS),
-        coordination=coordination,
-    )
-    stub = order_pb2_grpc.OrderServiceStub(sign_in(channel, customer_id))
-    await call_unary(stub.PlaceOrder, request, WAIT_TIMEOUT_SECONDS)

@@ -17,10 +17,10 @@ from shop.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from shop.kernel.v1 import kernel_pb2
 from shop.order.v1 import products_pb2, products_pb2_grpc
 from shop.topics import CATALOGUE
-from tests.conftest import DatabaseFactory
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.support.event_delivery import deliver
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # This many concurrent orders must cause at most `MAX_CALLS` calls to the inventory service.

@@ -15,12 +15,12 @@ from order.domain import COORDINATIONS, ORCHESTRATED, Order
 from order.limits.customers import lock_customer
 from payment.domain import CHARGE_BLOCKED
 from payment.provider import DECLINE_CODES, REQUEST_REJECTED
-from tests.conftest import DatabaseFactory
 from tests.integration.order.api_harness import ADDRESS, open_api
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.support.coordination_modes import TCC
 from tests.support.running_service import describe, together
 from tests.support.shop_settings import DEFAULT_ORDER_LIMITS
+from tests.support.temp_databases import DatabaseFactory
 
 UNFINISHED, FAILED = "too-many-unfinished-orders", "too-many-failed-orders"
 

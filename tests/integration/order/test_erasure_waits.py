@@ -8,8 +8,8 @@ import pytest
 from dockyard import PendingError
 from order.api import erasure
 from order.erasure_saga import EndedOrders, ErasureInput
-from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import called_by
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

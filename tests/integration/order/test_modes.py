@@ -11,14 +11,8 @@ from order.service import OrderSettings
 from shop.checkout import ACTIONS
 from tests.integration.order.api_harness import open_api
 from tests.integration.order.harness import open_orders
-from tests.integration.order.test_api import place_over_grpc, post_order
-from tests.support.coordination_modes import (
-    CHOREOGRAPHED,
-    NAIVE,
-    ORCHESTRATED,
-    TCC,
-    TWO_PHASE,
-)
+from tests.integration.order.served_orders import place_over_grpc, post_order
+from tests.support.coordination_modes import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 from tests.support.shop_settings import PUBLIC_KEY
 from tests.support.tokens import ISSUER
 

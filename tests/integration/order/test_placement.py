@@ -17,8 +17,8 @@ from order.limits import backpressure, slots
 from order.service import OrderSettings
 from order.write.commands import place_order
 from shop.orders import OrderLine
-from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import ADDRESS, MIGRATIONS, OrderHarness, open_orders
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 

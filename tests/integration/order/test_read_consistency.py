@@ -12,7 +12,6 @@ from order.read.projection import order_view
 from order.schemas import OrderOut
 from shop.events.v1.events_pb2 import ShipmentDispatched
 from shop.topics import SHIPMENTS
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.eventsourcing.event_store_helpers import open_transaction
 from tests.integration.order.api_harness import (
@@ -21,13 +20,10 @@ from tests.integration.order.api_harness import (
     OrderClient,
     open_api,
 )
-from tests.integration.order.harness import (
-    MIGRATIONS,
-    OrderHarness,
-    open_orders,
-)
+from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.support.coordination_modes import ORCHESTRATED
 from tests.support.event_delivery import deliver
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 WAIT_SECONDS = 60

@@ -1,34 +1,12 @@
-"""Fixtures that run the hotels service on a temporary database."""
-
-from collections.abc import AsyncIterator
+"""The fixtures of the hotels service and the visas service."""
 
 import pytest
-from sqlalchemy.dialects import postgresql
-from sqlalchemy.schema import CreateTable
 
-from tests.conftest import DatabaseFactory
 from tests.integration.participant import visas
-from tests.integration.participant.hotels import Base, service
-from tests.support.running_service import RunningService, run_service
+from tests.integration.participant.hotels_fixtures import hotels, hotels_url
+from tests.support.temp_databases import DatabaseFactory
 
-SEED_SQL = (
-    *(
-        str(CreateTable(table).compile(dialect=postgresql.dialect()))  # type: ignore[no-untyped-call]
-        for table in Base.metadata.sorted_tables
-    ),
-    "INSERT INTO hotels VALUES ('alpha', 10), ('beta', 10)",
-)
-
-
-@pytest.fixture
-async def hotels_url(make_database: DatabaseFactory) -> str:
-    return await make_database("hotels", seed_sql=SEED_SQL)
-
-
-@pytest.fixture
-async def hotels(hotels_url: str) -> AsyncIterator[RunningService]:
-    async with run_service(service, hotels_url) as running:
-        yield running
+__all__ = ["hotels", "hotels_url"]  # Fixtures.
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from dockyard import InDoubtError
 from dockyard.clock import SystemClock
 from dockyard.participant.external.calls import IN_FLIGHT_POLL_SECONDS
 from dockyard.process.failpoints import arm
-from tests.integration.participant.test_external_actions import DO, UNDO, Replica, open_replica
 from tests.integration.participant.visas import Consulate
+from tests.integration.participant.visas_replica import DO, UNDO, Replica, open_replica
 from tests.support.waiting import until
 
 PAST_THE_TIMEOUT_SECONDS = 66

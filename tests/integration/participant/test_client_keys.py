@@ -7,8 +7,8 @@ import pytest
 from fastapi import Security
 
 from dockyard import Action, IdempotencyKey, Service, Transaction, authenticate
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 
 @dataclass(frozen=True)

@@ -3,9 +3,6 @@
 import asyncio
 import math
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -27,13 +24,12 @@ from dockyard.errors import StartupError
 from dockyard.idempotency.barrier import Operation
 from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.action_command import ActionCommand
-from dockyard.participant.external.action import ExternalActionHandler
 from dockyard.participant.external.recovery import MAX_CONCURRENT_CALLS
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.retention import start_transaction_purge
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
-from tests.integration.participant.test_hold_resolution import FixedCoordinator
-from tests.integration.participant.test_retention import EndedExcept, age, old_ids
+from tests.integration.participant.expired_holds import FixedCoordinator
+from tests.integration.participant.old_keys import EndedExcept, age, old_ids
 from tests.integration.participant.visas import (
     APPLY,
     TRIPS,
@@ -41,111 +37,24 @@ from tests.integration.participant.visas import (
     Consulate,
     TripCancelled,
     Visa,
-    create_service,
-    describe_event,
 )
-from tests.support.event_delivery import deliver, read_outbox
+from tests.integration.participant.visas_replica import (
+    CONFIRM,
+    DO,
+    IMMEDIATE,
+    PREPARE,
+    RESERVE,
+    UNDO,
+    Replica,
+    open_replica,
+)
+from tests.support.event_delivery import deliver
 from tests.support.jobs import run_jobs
-from tests.support.running_service import (
-    COUNT_LOCK_WAITERS,
-    RunningService,
-    describe,
-    run_service,
-    together,
-)
+from tests.support.running_service import COUNT_LOCK_WAITERS, describe, run_service, together
 from tests.support.waiting import until
-
-DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
-IMMEDIATE, RESERVE, PREPARE = ExecutionMode
-AGE_FAILURES = """
-    WITH calls AS (UPDATE dockyard.external_calls SET attempted_at = attempted_at - $1::interval)
-    UPDATE dockyard.jobs SET failing_since = failing_since - $1, due_at = due_at - $1
-"""
 
 every_mode = pytest.mark.parametrize("mode", ExecutionMode)
 holding_modes = pytest.mark.parametrize("mode", [RESERVE, PREPARE])
-
-
-@dataclass(frozen=True)
-class Replica:
-    running: RunningService
-    apply: ExternalActionHandler[Application, Visa]
-    consulate: Consulate
-
-    async def send(
-        self,
-        operation: Operation = DO,
-        mode: ExecutionMode = IMMEDIATE,
-        name: str = "ada",
-        trip: str = "t1",
-    ) -> str:
-        """Send a command, and return "done", "nothing" if the action was not in effect, or the error code."""
-        request = Application(name) if operation is DO else None
-        (outcome,) = await together(
-            self.running.execute(
-                APPLY, trip, request, operation, mode=mode, coordinator="trips", is_saga_step=True
-            )
-        )
-        return "nothing" if outcome is None else describe(outcome)
-
-    async def lose_choreographed_response(self, name: str = "ada") -> None:
-        """Leave a call in doubt that a choreography has started."""
-        self.consulate.errors_after.append(InDoubtError("lost"))
-        with pytest.raises(InDoubtError):
-            await self.running.execute(
-                APPLY, "t1", Application(name), is_choreographed=True, coordinator="trips"
-            )
-
-    async def lose_response(
-        self, operation: Operation = DO, mode: ExecutionMode = IMMEDIATE, **fields: str
-    ) -> None:
-        self.consulate.errors_after.append(InDoubtError("lost"))
-        assert await self.send(operation, mode, **fields) == "in-doubt"
-
-    async def advance(self, seconds: float) -> None:
-        await self.running.rows(AGE_FAILURES, timedelta(seconds=seconds))
-
-    async def wait_for_calls(self, *names: str) -> None:
-        async def have_arrived() -> bool:
-            return self.consulate.call_names == list(names)
-
-        await until(have_arrived)
-
-    async def journal(self, trip: str = "t1") -> list[str]:
-        rows = await self.running.rows(
-            "SELECT entry FROM journal WHERE transaction_id = $1 ORDER BY number", trip
-        )
-        return [entry for (entry,) in rows]
-
-    async def leftovers(self) -> list[str]:
-        """Return the kind of each record that must not outlive its transaction."""
-        rows = await self.running.rows(
-            "SELECT 'call' FROM dockyard.external_calls UNION ALL SELECT 'hold' FROM dockyard.holds"
-            " UNION ALL SELECT 'event' FROM dockyard.deferred_events"
-            " UNION ALL SELECT 'prepared' FROM pg_prepared_xacts WHERE database = current_database()"
-        )
-        return [kind for (kind,) in rows]
-
-    async def published(self) -> list[str]:
-        return [
-            describe_event(event) for _, event in await read_outbox(self.running.service, TRIPS)
-        ]
-
-
-@asynccontextmanager
-async def open_replica(
-    url: str, consulate: Consulate, *, declared: dict[str, Any] | None = None, **options: Any
-) -> AsyncIterator[Replica]:
-    service, apply = create_service(consulate, **declared or {})
-    async with run_service(service, url, **{"recovery_min_age_seconds": 0, **options}) as running:
-        try:
-            yield Replica(running, apply, consulate)
-        finally:
-            consulate.gate.set()
-            for (gid,) in await running.rows(
-                "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"
-            ):
-                await running.rows(f"ROLLBACK PREPARED '{gid}'")
 
 
 @pytest.fixture

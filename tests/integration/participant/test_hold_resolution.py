@@ -1,6 +1,6 @@
 """Tests that expired holds and prepared transactions are resolved by the coordinator that created them."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 import pytest
 
@@ -10,6 +10,7 @@ from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome, parse_outcome
 from dockyard.v1 import coordination_pb2
 from tests.integration.edge.servers import closed_port
+from tests.integration.participant.expired_holds import EXPIRE_HOLDS, FixedCoordinator
 from tests.integration.participant.hotels import RESERVE, Rooms, service
 from tests.integration.participant.stub_coordinator import serve_coordinator
 from tests.support.jobs import run_jobs
@@ -17,7 +18,6 @@ from tests.support.running_service import RunningService, run_service
 from tests.support.waiting import until
 
 HOLD, PREPARE = ExecutionMode.RESERVE, ExecutionMode.PREPARE
-EXPIRE_HOLDS = "UPDATE dockyard.holds SET expires_at = now() - interval '1 s'"
 SELECT_PHASES = "SELECT transaction_id, phase FROM journal ORDER BY transaction_id, number"
 # More than one page of holds, which expired first and whose ids sort first.
 INSERT_STUCK_HOLDS = """
@@ -25,27 +25,6 @@ INSERT_STUCK_HOLDS = """
     SELECT 'stuck-' || number, 'reserve', 'reserve', 'trips', 'reserve', '', '', now() - interval '1 h'
       FROM generate_series(1, 120) AS number
 """
-
-
-class FixedCoordinator:
-    """A coordinator that reports one outcome for every transaction, and records the requested ids."""
-
-    def __init__(self, outcome: CoordinatorOutcome) -> None:
-        self.outcome = outcome
-        self.requested_ids: list[str] = []
-
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[CoordinatorOutcome]:
-        self.requested_ids += transaction_ids
-        return [self.outcome] * len(transaction_ids)
-
-    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
-        return ()
-
-    async def list_retained(self, after: str, upto: str) -> Sequence[str]:
-        return ()
-
-    async def wake(self, transaction_ids: Sequence[str]) -> None:
-        raise AssertionError("a hold is never pending")
 
 
 async def poll(hotels: RunningService, outcome: CoordinatorOutcome) -> list[str]:

@@ -13,47 +13,23 @@ from dockyard.admin.audit_trail import read_trail
 from dockyard.audit.builtin_invariants import COUNT_EXTERNAL_CALLS, SELECT_DEAD_LETTERS
 from dockyard.idempotency.barrier import Operation
 from dockyard.jobs.suspects import PARKED_LEVEL
-from dockyard.participant import ManualActionRequiredError
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.resilience import NotDeliveredError
-from tests.integration.participant import test_pending_actions as pending
+from tests.integration.participant import reviews_replica
+from tests.integration.participant.parked_calls import (
+    ATTEMPTS,
+    REFUSED,
+    keep_failing,
+    list_calls,
+    repair,
+)
 from tests.integration.participant.reviews import TIMEOUT, ReviewingConsulate
-from tests.integration.participant.test_external_actions import Replica, open_replica
 from tests.integration.participant.visas import TRIPS, Application, Consulate, TripCancelled
+from tests.integration.participant.visas_replica import Replica, open_replica
 from tests.support.event_delivery import deliver
-from tests.support.running_service import RunningService
 
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 IMMEDIATE, RESERVE, _ = ExecutionMode
-REFUSED = ManualActionRequiredError("403")
-ATTEMPTS = 5
-
-
-async def list_calls(running: RunningService, state: str = "dead-lettered") -> list[dict[str, Any]]:
-    return list(
-        (await running.admin_http.get("/v1/messages", params={"state": state})).json()["messages"]
-    )
-
-
-async def repair(running: RunningService, action: str, **fields: Any) -> httpx.Response:
-    """Apply an operator's action to the only parked call."""
-    (call,) = await list_calls(running)
-    body = {
-        "justification": "ticket 7",
-        **({} if action == "retry" else {"evidence": "the statement"}),
-        **fields,
-    }
-    return await running.admin_http.post(f"/v1/messages/{call['message_id']}/{action}", json=body)
-
-
-async def keep_failing(
-    visas: Replica, error: Exception, attempts: int = ATTEMPTS, seconds: float = 400
-) -> None:
-    for _ in range(attempts):
-        visas.consulate.errors_before.append(error)
-        await visas.advance(seconds)
-        await visas.apply.recover()
-    visas.consulate.errors_before.clear()
 
 
 async def age_keys(visas: Replica, hours: float) -> None:
@@ -312,7 +288,7 @@ async def test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight(url: str)
 
 async def test_a_pending_call_backs_off_and_is_not_parked_before_its_deadline(url: str) -> None:
     consulate = ReviewingConsulate()
-    async with pending.open_replica(url, consulate) as visas:
+    async with reviews_replica.open_replica(url, consulate) as visas:
 
         async def fail_after(duration: timedelta) -> int:
             consulate.errors["poll"] = REFUSED
@@ -336,7 +312,7 @@ async def test_a_compensation_that_cannot_cancel_is_parked_until_the_action_is_d
 ) -> None:
     consulate = ReviewingConsulate()
     consulate.status_after_cancel = "reviewing"
-    async with pending.open_replica(url, consulate, call_park_after_seconds=0) as visas:
+    async with reviews_replica.open_replica(url, consulate, call_park_after_seconds=0) as visas:
         await visas.send()
         for _ in range(ATTEMPTS):
             assert await visas.send(UNDO) == "in-doubt"
@@ -350,7 +326,8 @@ async def test_a_compensation_that_cannot_cancel_is_parked_until_the_action_is_d
             consulate.statuses["t1"] = "issued"
             await visas.refresh()
         await visas.apply.recover()
-        assert (consulate.statuses, await visas.leftovers()) == ({"t1": "withdrawn"}, [])
+        assert consulate.statuses == {"t1": "withdrawn"}
+        assert await visas.leftovers() == []
 
 
 async def test_the_failure_of_a_running_job_does_not_unpark_its_call(visas: Replica) -> None:

@@ -1,7 +1,7 @@
 """Tests that purging a participant's old idempotency records does not let a duplicate take effect again."""
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -9,45 +9,17 @@ import pytest
 
 from dockyard import ExecutionMode, Service, Transaction, UnavailableError
 from dockyard.admin.audit_trail import read_trail
-from dockyard.clock import SystemClock, sortable_id
 from dockyard.db.purge import MAX_BATCH_SIZE
 from dockyard.idempotency.barrier import Operation
 from dockyard.idempotency.key_purge import KeyPurge, start_action_key_purge, start_key_purge
 from dockyard.participant.retention import DistributedTransactionPurge, start_transaction_purge
-from dockyard.participant.termination import CoordinatorDirectory, CoordinatorOutcome
+from dockyard.participant.termination import CoordinatorDirectory
 from tests.integration.participant.hotels import BLOCK, RESERVE, Rooms, block, reserve, walk_in
+from tests.integration.participant.old_keys import RETENTION_DAYS, EndedExcept, age, old_ids
 from tests.support.running_service import RunningService, describe, run_service, together
 
-RETENTION_DAYS = 90
 DO, UNDO, CONFIRM = Operation.DO, Operation.UNDO, Operation.CONFIRM
 FREE_ROOMS = "SELECT free FROM hotels WHERE name = 'alpha'"
-
-
-class EndedExcept:
-    """A coordinator that reports every transaction as ended except `open_ids`."""
-
-    def __init__(self, *open_ids: str) -> None:
-        self.open_ids = set(open_ids)
-
-    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
-        return set(transaction_ids) - self.open_ids
-
-    async def list_retained(self, after: str, upto: str) -> Sequence[str]:
-        return sorted(open_id for open_id in self.open_ids if after < open_id <= upto)[
-            : MAX_BATCH_SIZE // 2
-        ]
-
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[CoordinatorOutcome]:
-        raise AssertionError("a purge must not decide a transaction")
-
-    async def wake(self, transaction_ids: Sequence[str]) -> None:
-        raise AssertionError("a purge must not wake a transaction")
-
-
-def old_ids(count: int, prefix: str = "trip", days_ago: float = RETENTION_DAYS + 1) -> list[str]:
-    """Return ascending ids that were created `days_ago`."""
-    start_ms = SystemClock().unix_ms() - round(days_ago * 86_400_000)
-    return [sortable_id(prefix, start_ms + number, bytes(10)) for number in range(count)]
 
 
 async def send(
@@ -60,12 +32,6 @@ async def send(
         hotels.execute(RESERVE, transaction_id, request, operation, **fields)
     )
     return "nothing" if outcome is None else describe(outcome)
-
-
-async def age(hotels: RunningService, days: float = RETENTION_DAYS + 1) -> None:
-    await hotels.rows(
-        "UPDATE dockyard.barrier SET created_at = created_at - $1 * interval '1 day'", days
-    )
 
 
 async def purge(hotels: RunningService, *open_ids: str) -> int:

@@ -4,7 +4,6 @@ import httpx
 import pytest_asyncio
 
 from payment.service import MIGRATIONS
-from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import (
     SHORT_RESPONSE_TIMEOUT_SECONDS,
     SLOW_CARD_DELAY_SECONDS,
@@ -13,6 +12,7 @@ from tests.integration.payment.api_harness import (
 )
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.integration.psp.api_harness import serve_psp
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest_asyncio.fixture

@@ -13,7 +13,7 @@ from shop.payment.v1 import payment_pb2 as pb
 from shop.payment.v1.payment_pb2_grpc import PaymentServiceStub
 from shop.scopes import ORDERS, PAYMENTS
 from tests.integration.payment.api_harness import PaymentApiClients
-from tests.integration.payment.test_api import (
+from tests.integration.payment.api_requests import (
     EUR_49,
     build_command,
     execute_batch,

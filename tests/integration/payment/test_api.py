@@ -15,45 +15,28 @@ from payment import checkout_step
 from payment.domain import derive_payment_id
 from payment.models import Base
 from payment.service import MIGRATIONS, service
-from shop.actions import CHARGE
 from shop.envelope_encryption import generate_key_pair
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
-from tests.support.participant_commands import CONFIRM, DO, UNDO, make_command, send_batch
+from tests.integration.payment.api_requests import (
+    EUR_49,
+    build_command,
+    execute_batch,
+    payment_body,
+    post,
+    provider_net_amounts,
+    retry_until_finished,
+)
+from tests.support.participant_commands import UNDO, send_batch
 from tests.support.running_service import parse_problem, rows
 from tests.support.shop_settings import ENCRYPTOR
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import called_by
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 # REST API.
-
-
-async def post(
-    payment: PaymentApiClients, path: str, body: Any = None, key: str = "k"
-) -> httpx.Response:
-    return await payment.http.post(path, json=body, headers={"Idempotency-Key": key} if key else {})
-
-
-def payment_body(card: str = "tok_ok", amount: int = 4900, **extra: str) -> dict[str, Any]:
-    return {
-        "account_id": "ada",
-        "amount": {"minor_units": amount, "currency": "EUR"},
-        "card_token": card,
-        **extra,
-    }
-
-
-async def provider_net_amounts(psp: httpx.AsyncClient) -> list[int]:
-    """Return the amount of each captured charge at the payment provider, net of refunds."""
-    charges = (await psp.get("/v1/charges")).json()["charges"]
-    return [
-        item["amount_minor"] - item["refunded_minor"]
-        for item in charges
-        if item["status"] == "captured"
-    ]
 
 
 async def test_a_charge_over_rest_is_made_once_and_can_be_read(
@@ -290,8 +273,6 @@ async def test_unknown_account_or_payment_returns_404(payment: PaymentApiClients
 
 # Public gRPC methods.
 
-EUR_49 = kernel_pb2.Money(minor_units=4900, currency="EUR")
-
 
 def charge_request(transaction_id: str = "t1", card: str = "tok_ok") -> payment_pb2.ChargeRequest:
     return payment_pb2.ChargeRequest(
@@ -390,38 +371,6 @@ async def test_grpc_errors_map_to_platform_errors(payment: PaymentApiClients) ->
 
 
 # The gRPC batch method that coordinators call.
-
-
-def build_command(
-    transaction_id: str,
-    operation: participant_pb2.Operation.ValueType = DO,
-    card: str = "tok_ok",
-    **context: Any,
-) -> participant_pb2.Command:
-    charge = payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card=card)
-    return make_command(CHARGE, charge, transaction_id, operation, **context)
-
-
-async def execute_batch(
-    payment: PaymentApiClients, *commands: participant_pb2.Command
-) -> list[str]:
-    """Send commands to payment's `ExecuteBatch` RPC, and summarise each result, such as "charged"."""
-    return list(map(_summarise_result, commands, await send_batch(payment.channel, *commands)))
-
-
-def _summarise_result(command: participant_pb2.Command, result: participant_pb2.Result) -> str:
-    if result.HasField("fault"):
-        return f"{result.fault.code} {participant_pb2.FaultKind.Name(result.fault.kind).removeprefix('FAULT_KIND_')}"
-    return (
-        result.rejection.code
-        or {DO: "charged", CONFIRM: "captured", UNDO: "refunded"}[command.operation]
-    )
-
-
-async def retry_until_finished(payment: PaymentApiClients, request: participant_pb2.Command) -> str:
-    while (summary := (await execute_batch(payment, request))[0]).startswith("request-in-progress"):
-        pass
-    return summary
 
 
 async def test_slow_card_does_not_block_its_batch(

@@ -35,7 +35,6 @@ from shop.actions import CHARGE
 from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
 from shop.scopes import PAYMENTS
-from tests.conftest import DatabaseFactory
 from tests.integration.psp.api_harness import API_KEY, NO_MERCHANT
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.support.forked_service import ForkedService
@@ -51,6 +50,7 @@ from tests.support.participant_commands import (
 )
 from tests.support.running_service import rows
 from tests.support.shop_settings import PRIVATE_KEY
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import AUTH_SETTINGS, bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

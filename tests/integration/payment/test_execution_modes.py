@@ -8,7 +8,7 @@ from dockyard.v1 import participant_pb2
 from payment.domain import derive_payment_id
 from shop.payment.v1 import payment_pb2
 from tests.integration.payment.api_harness import PaymentApiClients
-from tests.integration.payment.test_api import (
+from tests.integration.payment.api_requests import (
     build_command,
     execute_batch,
     provider_net_amounts,

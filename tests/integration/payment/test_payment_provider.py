@@ -4,91 +4,33 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Any, cast
 
 import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard import ServiceContext
 from dockyard.errors import InDoubtError, RejectedError, UnavailableError
 from dockyard.participant import ManualActionRequiredError
-from dockyard.resilience.call_policy import CallPolicy
-from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from dockyard.resilience.http_client import ResilientHttpClient
 from payment.domain import derive_payment_id
-from payment.provider import PaymentProvider
-from payment.provider_client import BREAKER_CONFIG, MAX_ATTEMPTS, MAX_RESPONSE_BYTES, create_client
+from payment.provider_client import BREAKER_CONFIG, MAX_ATTEMPTS, MAX_RESPONSE_BYTES
 from psp.domain import SimulatedBehaviour, choose_behaviour
-from shop.kernel.v1.kernel_pb2 import Money
-from shop.payment.v1.payment_pb2 import Charged
-from tests.conftest import DatabaseFactory
-from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
+from tests.integration.payment.provider_client import (
+    authorise_payment,
+    build_payment,
+    open_provider,
+)
 from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, serve_psp
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import in_trace
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 RawHttpResponseWriter = Callable[[asyncio.StreamWriter], Awaitable[None]]
-
-
-class InstantSleepClock(ManualClock):
-    """Fake clock that advances by the requested duration on `sleep` instead of waiting."""
-
-    async def sleep(self, seconds: float) -> None:
-        self.advance(seconds)
-        await asyncio.sleep(0)
-
-
-class ManualClockContext:
-    """The part of a `ServiceContext` that creates an HTTP client, for the provider at `url`.
-
-    Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
-    """
-
-    def __init__(self, url: str) -> None:
-        self._url = url
-
-    def http_client(
-        self, peer: str, *, breaker: BreakerConfig, max_calls: int, **options: Any
-    ) -> ResilientHttpClient:
-        frozen_breaker = CircuitBreaker(peer, breaker, ManualClock())
-        policy = CallPolicy(peer, InstantSleepClock(), breaker=frozen_breaker, max_calls=max_calls)
-        return ResilientHttpClient(self._url, policy, **options)
-
-
-def build_payment(
-    transaction_id: str = "t1", amount: int = 4900, account_id: str = "ada", reference: str = ""
-) -> Charged:
-    return Charged(
-        payment_id=derive_payment_id(transaction_id, "charge"),
-        amount=Money(minor_units=amount, currency="EUR"),
-        account_id=account_id,
-        provider_reference=reference,
-    )
-
-
-@asynccontextmanager
-async def open_provider(
-    url: str, *, timeout_seconds: float = WAIT_TIMEOUT_SECONDS, max_in_flight: int = 8
-) -> AsyncIterator[PaymentProvider]:
-    context = cast("ServiceContext", ManualClockContext(url))
-    client = create_client(
-        context, api_key=API_KEY, timeout_seconds=timeout_seconds, max_calls=max_in_flight
-    )
-    async with client:
-        yield PaymentProvider(client, API_KEY)
 
 
 @pytest_asyncio.fixture
 async def psp(make_database: DatabaseFactory) -> AsyncIterator[httpx.AsyncClient]:
     async with serve_psp(await make_database("psp", MIGRATIONS)) as client:
         yield client
-
-
-async def authorise_payment(provider: PaymentProvider, transaction_id: str = "t1") -> Charged:
-    reference = await provider.charge(build_payment(transaction_id), "tok_ok", capture=False)
-    return build_payment(transaction_id, reference=reference)
 
 
 async def test_every_request_can_be_repeated(psp: httpx.AsyncClient) -> None:

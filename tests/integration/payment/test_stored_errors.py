@@ -10,16 +10,16 @@ from dockyard import InDoubtError, RejectedError
 from payment.service import MIGRATIONS, service
 from psp.faults import FaultIn, provider_fault
 from shop.payment.v1.payment_pb2 import Charged
-from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import serve_payment
-from tests.integration.payment.test_api import payment_body, post, provider_net_amounts
-from tests.integration.payment.test_payment_provider import (
+from tests.integration.payment.api_requests import payment_body, post, provider_net_amounts
+from tests.integration.payment.provider_client import (
     authorise_payment,
     build_payment,
     open_provider,
 )
 from tests.support.jobs import run_jobs
 from tests.support.running_service import parse_problem, rows
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 from tests.support.waiting import until
 

@@ -7,10 +7,10 @@ from standardwebhooks import Webhook
 
 from dockyard.clock import SystemClock
 from payment.main import service
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.support.running_service import run_service
 from tests.support.shop_settings import PRIVATE_KEY
+from tests.support.temp_databases import DatabaseFactory
 
 SECRET, OTHER_SECRET = (
     f"whsec_{base64.b64encode(letter * 24).decode()}" for letter in (b"a", b"b")

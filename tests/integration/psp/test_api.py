@@ -12,10 +12,11 @@ from dockyard.db import find_schema_differences
 from psp import simulation
 from psp.domain import FAILING_ATTEMPTS, SimulatedBehaviour, choose_behaviour
 from psp.models import Base
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, serve_psp
+from tests.integration.psp.api_requests import authorise, charge, list_charges, reverse
 from tests.support.running_service import parse_problem
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import bearer
 from tests.support.waiting import until
 
@@ -31,24 +32,6 @@ async def psp(database: str) -> AsyncIterator[httpx.AsyncClient]:
         yield client
 
 
-async def charge(
-    psp: httpx.AsyncClient,
-    key: str,
-    card: str = "tok_ok",
-    amount: int = 4900,
-    reference: str = "",
-    **extra: Any,
-) -> httpx.Response:
-    body = {
-        "amount_minor": amount,
-        "currency": "EUR",
-        "card_token": card,
-        "reference": reference or key,
-        **extra,
-    }
-    return await psp.post("/v1/charges", json=body, headers={"Idempotency-Key": key})
-
-
 async def refund(
     psp: httpx.AsyncClient, charge_id: str, key: str, amount: int = 4900
 ) -> httpx.Response:
@@ -58,24 +41,8 @@ async def refund(
     )
 
 
-async def authorise(
-    psp: httpx.AsyncClient, key: str, card: str = "tok_ok", amount: int = 4900
-) -> httpx.Response:
-    return await charge(psp, key, card, amount, capture=False)
-
-
 async def capture_or_void(psp: httpx.AsyncClient, charge_id: str, action: str) -> httpx.Response:
     return await psp.post(f"/v1/charges/{charge_id}/{action}")
-
-
-async def reverse(psp: httpx.AsyncClient, key: str, amount: int = 4900) -> httpx.Response:
-    """Void a card authorisation by its idempotency key, even if the provider has not received it yet."""
-    body = {"key": key, "amount_minor": amount, "currency": "EUR", "reference": key}
-    return await psp.post("/v1/voids", json=body)
-
-
-async def list_charges(psp: httpx.AsyncClient, **query: str | int) -> list[dict[str, Any]]:
-    return list((await psp.get("/v1/charges", params=query)).json()["charges"])
 
 
 def find_flaky_key(first: SimulatedBehaviour) -> str:

@@ -13,10 +13,10 @@ from fastapi import FastAPI, Request, Response
 from standardwebhooks import Webhook
 
 from psp import webhooks
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
 from tests.integration.psp.api_harness import MIGRATIONS, WEBHOOK_SECRET, serve_psp
-from tests.integration.psp.test_api import authorise, charge, list_charges, reverse
+from tests.integration.psp.api_requests import authorise, charge, list_charges, reverse
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 

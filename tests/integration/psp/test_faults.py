@@ -14,10 +14,10 @@ from dockyard.auth.identity import OPERATOR
 from dockyard.process.failpoints import FAILPOINT_PATH
 from psp.main import service
 from psp.service import PspSettings
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.psp.api_harness import API_KEY, MIGRATIONS, NO_MERCHANT, serve_psp
-from tests.integration.psp.test_api import charge
+from tests.integration.psp.api_requests import charge
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import AUTH_SETTINGS, bearer
 
 PRODUCTION = {"auth_issuer": "http://127.0.0.1:1", "auth_development_key": ""}

@@ -22,12 +22,12 @@ from dockyard.process.background_tasks import BackgroundTask, SupervisedTask, as
 from dockyard.process.restart_policy import RestartPolicy
 from dockyard.service.serve import ServiceComponents, load_definition
 from shop.service_names import PARTICIPANTS
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
 from tests.support.server_processes import NAMESPACE
 from tests.support.shop_settings import PRIVATE_KEY, PUBLIC_KEY
 from tests.support.shop_system import SERVICES, migrations_of
 from tests.support.shop_topics import list_topics
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 

@@ -12,9 +12,8 @@ from dockyard.participant.holds import HOLDS_BACKLOG
 from dockyard.saga.coordinator.runtime import SAGA_BACKLOG
 from dockyard.telemetry import metrics, names
 from dockyard_cli.local.status import ServiceHealthMetrics, parse_health
-from tests.conftest import DatabaseFactory
-from tests.integration.audit.test_injected_violations import execute
 from tests.support.shop_system import migrations_of
+from tests.support.temp_databases import DatabaseFactory, execute
 
 CASES: dict[str, tuple[Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int]]] = {
     "order": (

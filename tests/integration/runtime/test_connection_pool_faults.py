@@ -2,8 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -15,21 +14,13 @@ from dockyard.db import database as databases
 from dockyard.db.database import Database
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.testing.fault_proxy import FaultProxyNetwork
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
+from tests.integration.runtime.connection_pool import open_database
 from tests.support.pgbouncer import pgbouncer
+from tests.support.temp_databases import DatabaseFactory
 
 BACKEND = text("SELECT pg_backend_pid()")
 WRITE = text("CREATE TABLE IF NOT EXISTS lamps ()")
-
-
-@asynccontextmanager
-async def open_database(url: str, pool_size: int = 1) -> AsyncIterator[Database]:
-    database = Database(url, pool_size, "test")
-    try:
-        yield database
-    finally:
-        await database.close()
 
 
 async def backend_pids(database: Database, count: int = 1) -> set[int]:

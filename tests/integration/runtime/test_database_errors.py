@@ -19,8 +19,8 @@ from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, OverloadedError, UnavailableError
 from dockyard.telemetry import metrics
 from dockyard.testing.fault_proxy import FaultProxyNetwork
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 ADD = text("INSERT INTO lamps VALUES (:lit)")

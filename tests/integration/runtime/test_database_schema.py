@@ -18,7 +18,6 @@ from dockyard.erasure import ErasureRequest, eraser
 from dockyard.errors import StartupError
 from dockyard.idempotency.barrier import Operation
 from dockyard.testing.deadlines import advance_deadlines
-from tests.conftest import DatabaseFactory
 from tests.integration.erasure.club import (
     ANSWER,
     FORGET,
@@ -34,6 +33,7 @@ from tests.integration.erasure.club import (
 )
 from tests.support.running_service import RunningService, rows, run_service
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SELECT_TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'dockyard'"

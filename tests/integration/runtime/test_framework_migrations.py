@@ -14,7 +14,7 @@ from sqlalchemy.dialects.postgresql.asyncpg import PGDialect_asyncpg
 import dockyard
 from dockyard.db.schema import migrate
 from dockyard.eventsourcing.checkpoint import LIVE_PREFIX, with_prefix
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory
 
 ROOT = Path(__file__).parents[3]
 FRAMEWORK_MIGRATIONS = sorted(ROOT.glob("libs/dockyard/migrations/versions/v*.py"))

@@ -16,7 +16,7 @@ from sqlalchemy import MetaData
 from dockyard.db import schema
 from dockyard.db.database import Database
 from dockyard.errors import StartupError
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 BLOCK = "with op.get_context().autocommit_block():"

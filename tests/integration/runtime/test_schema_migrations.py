@@ -20,8 +20,8 @@ from dockyard.db.schema import (
     migrate,
 )
 from dockyard.errors import StartupError
-from tests.conftest import DatabaseFactory
 from tests.integration.runtime.column_types import Colour
+from tests.support.temp_databases import DatabaseFactory
 
 ROOT = Path(__file__).parents[3]
 PROJECT_TEMPLATE = "libs/dockyard_cli/generator/templates/project/pyproject.toml.jinja"

@@ -16,8 +16,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import UnavailableError
-from tests.conftest import DatabaseFactory
-from tests.support.temp_databases import rolled_back
+from tests.support.temp_databases import DatabaseFactory, rolled_back
 
 ADD = text("INSERT INTO lamps VALUES (:id, '{}')")
 IDS = text("SELECT id FROM lamps ORDER BY id")

@@ -8,8 +8,8 @@ import pytest
 from dockyard import Service, StartupError, Topic, Transaction
 from dockyard.db.database import Database
 from dockyard.service.stored_names import KINDS, LOCK, StoredName, register_names
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 STATE = {
     "command": ("old", "jobs (kind, key) VALUES ('timer:old', '')"),

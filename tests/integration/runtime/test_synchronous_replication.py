@@ -24,7 +24,7 @@ from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.relay import OutboxRelay
 from dockyard.network.redis_client import open_redis
 from tests.integration.messaging.harness import TOPIC, make_event
-from tests.integration.runtime.test_connection_pool_faults import open_database
+from tests.integration.runtime.connection_pool import open_database
 from tests.support.postgres_servers import PrivatePostgres, restartable_postgres
 from tests.support.server_processes import NAMESPACE
 from tests.support.waiting import until

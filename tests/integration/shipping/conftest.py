@@ -2,9 +2,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.conftest import DatabaseFactory
 from tests.integration.shipping.harness import open_shipping
 from tests.support.running_service import RunningService
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest.fixture

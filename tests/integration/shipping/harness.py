@@ -13,10 +13,10 @@ from shop.events.v1.events_pb2 import OrderConfirmed
 from shop.kernel.v1.kernel_pb2 import Address
 from shop.shipping.v1.shipping_pb2 import BookShipment, Carrier, ZoneCapacity
 from shop.topics import ORDERS
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.support.event_delivery import deliver
 from tests.support.running_service import RunningService, run_service
+from tests.support.temp_databases import DatabaseFactory
 
 TOTAL_CAPACITY = 4
 

@@ -9,8 +9,8 @@ from opentelemetry import trace
 from dockyard import Saga, SagaRun, Service, Transaction
 from dockyard.handlers.watchdog import Invocation, run_handler
 from dockyard.telemetry.tracing import UNTRACED, UNTRACED_TRACEPARENT, current_ids, use_context
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import in_trace, recording
 from tests.support.waiting import until
 

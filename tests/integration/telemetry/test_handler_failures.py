@@ -20,8 +20,8 @@ from dockyard.errors import DockyardError
 from dockyard.messaging import Delivery
 from dockyard.telemetry.logs import create_json_handler
 from dockyard.telemetry.tracing import restore_context
-from tests.conftest import DatabaseFactory
 from tests.support.running_service import run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import in_trace
 from tests.support.waiting import until
 

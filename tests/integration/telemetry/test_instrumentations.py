@@ -18,8 +18,8 @@ from dockyard.http.app import create_app
 from dockyard.resilience import ResilientTransport
 from dockyard.telemetry import names
 from dockyard.telemetry.tracer_provider import create_tracer_provider
-from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_http
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import in_trace
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"

@@ -10,9 +10,9 @@ import pytest
 from dockyard import RejectedError, Service, Transaction
 from dockyard.clock import SystemClock
 from dockyard.timers.schedules import Schedule
-from tests.conftest import DatabaseFactory
 from tests.integration.timers.reminders import INSERT_SENT, SEED_SQL
 from tests.support.running_service import RunningService, rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 YEARLY = "0 3 1 1 *"

@@ -15,10 +15,10 @@ from dockyard.audit.databases import open_databases
 from dockyard.audit.findings import AuditWarning, InFlight, Violation
 from dockyard.jobs.queue import JOBS_BACKLOG, MAX_FAILURES, JobQueue
 from examples.how_to import timers as library
-from tests.conftest import DatabaseFactory
 from tests.integration.timers.reminders import SEED_SQL, Reminder, Replica
 from tests.support.jobs import pass_time, run_jobs
 from tests.support.running_service import RunningService, rows, run_service
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import recording
 from tests.support.waiting import until
 

@@ -4,10 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.conftest import EXPLORED
-from tests.unit.checkout_model_checking.model_checker import ModelCheckResult
-
-StateCountReporter = Callable[[str, ModelCheckResult], None]
+from tests.support.summary_sections import EXPLORED
+from tests.unit.checkout_model_checking.model_checker import ModelCheckResult, StateCountReporter
 
 
 @pytest.fixture

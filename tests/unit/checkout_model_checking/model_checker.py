@@ -5,7 +5,7 @@ The search is breadth-first, so a reported counterexample is a shortest one.
 
 from array import array
 from collections import Counter
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
@@ -139,3 +139,6 @@ def _format_counterexample(
         index = source
     trace = "\n".join(f"  {number}. {step}" for number, step in enumerate(reversed(steps), 1))
     return f"{problem}, after {len(steps)} steps:\n{trace}"
+
+
+StateCountReporter = Callable[[str, ModelCheckResult], None]

@@ -6,10 +6,9 @@ logic and the domain decisions. Every state must satisfy `invariants.py` and mus
 
 import pytest
 
-from tests.unit.checkout_model_checking.conftest import StateCountReporter
 from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides
 from tests.unit.checkout_model_checking.coordinator_model_state import FaultBudget
-from tests.unit.checkout_model_checking.model_checker import explore
+from tests.unit.checkout_model_checking.model_checker import StateCountReporter, explore
 from tests.unit.checkout_model_checking.participant_model import ParticipantBehaviour
 from tests.unit.checkout_model_checking.reduced_sagas import (
     CANCELLING,

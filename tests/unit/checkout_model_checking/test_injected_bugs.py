@@ -1,6 +1,6 @@
 """Tests that the model checker finds a violation when a safeguard is removed or a plausible bug is injected."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import pytest
 
@@ -11,15 +11,14 @@ from dockyard.saga.state_machine import DoStepInstruction, ExecutorInstruction, 
 from tests.unit.checkout_model_checking import order_state_transitions
 from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides
 from tests.unit.checkout_model_checking.coordinator_model_state import FaultBudget
-from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
-from tests.unit.checkout_model_checking.order_state_transitions import OrderState
-from tests.unit.checkout_model_checking.participant_model import ParticipantBehaviour
-from tests.unit.checkout_model_checking.reduced_sagas import ORCHESTRATED, TCC, TWO_PHASE
-
-NO_BARRIER, NO_SUSPENSION = (
-    ParticipantBehaviour(barrier=False),
-    ParticipantBehaviour(suspends=False),
+from tests.unit.checkout_model_checking.injected_bugs import (
+    NO_BARRIER,
+    NO_SUSPENSION,
+    expect_violation,
 )
+from tests.unit.checkout_model_checking.model_checker import explore
+from tests.unit.checkout_model_checking.order_state_transitions import OrderState
+from tests.unit.checkout_model_checking.reduced_sagas import ORCHESTRATED, TCC, TWO_PHASE
 
 
 def _confirms_before_the_decision(
@@ -43,14 +42,6 @@ def _confirms_before_the_decision(
 
 def _cancels_without_logging(order: OrderState) -> tuple[OrderState, CoordinatorOutcome]:
     return order, order_state_transitions.resolve(order)[1]
-
-
-def expect_violation(run: Callable[[], object]) -> str:
-    """Run a model check that must find a violation, then print and return its counterexample."""
-    with pytest.raises(InvariantViolationError) as error:
-        run()
-    print(error.value)
-    return str(error.value)
 
 
 def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:

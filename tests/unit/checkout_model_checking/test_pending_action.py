@@ -6,8 +6,11 @@ import pytest
 
 from dockyard.idempotency.barrier import Operation
 from dockyard.participant.external.plan import Decision, NoCall, StepState
-from tests.unit.checkout_model_checking.conftest import StateCountReporter
-from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
+from tests.unit.checkout_model_checking.model_checker import (
+    InvariantViolationError,
+    StateCountReporter,
+    explore,
+)
 from tests.unit.checkout_model_checking.pending_action_model import (
     ActionBudget,
     ActionState,

@@ -5,7 +5,7 @@ from itertools import combinations
 from dockyard_cli.local.platform import MIN_PORT_OFFSET, OFFSET_CHOICES
 from dockyard_cli.local.service_config import PORT_OFFSET_STEP
 from dockyard_cli.system import System
-from tests.conftest import LAST_SLOT, PORT_RANGES
+from tests.support.port_ranges import LAST_SLOT, PORT_RANGES
 from tests.support.shop_system import ROOT, SHOP
 
 

@@ -14,8 +14,8 @@ from dockyard.saga.coordinator.scheduler import RETRY_SECONDS
 from dockyard.saga.declaration.definition import SagaPlan
 from dockyard.saga.log.interface import ENDED
 from tests.simulation.fake_participant import advance_time, run_until_idle
+from tests.unit.saga.scheduler_harness import SchedulerHarness, running_scheduler
 from tests.unit.saga.step_builders import pivot, retriable, step
-from tests.unit.saga.test_scheduler import SchedulerHarness, running_scheduler
 
 SHORT = SagaPlan("checkout", (step("deduct"), pivot("confirm")))
 LONG = SagaPlan("checkout", (step("deduct"), pivot("confirm"), retriable("notify")))

@@ -24,8 +24,8 @@ from dockyard.saga.state_machine import DoStepInstruction, SagaState
 from dockyard.saga.steps.invoker import ActivityAttempt, StepInvoker
 from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time
 from tests.support.waiting import work_for
+from tests.unit.saga.scheduler_harness import running_scheduler
 from tests.unit.saga.step_builders import Request, pivot, remote, retriable, step
-from tests.unit.saga.test_scheduler import running_scheduler
 
 HUGE = "x" * 5_000_000
 RequestFunction = Callable[[SagaRun[Any]], Any]

@@ -13,7 +13,7 @@ from dockyard.saga.steps.invoker import ActivityAttempt
 from dockyard.telemetry import names
 from tests.fakes.lease_store import LEASE_TTL_SECONDS
 from tests.simulation.fake_participant import DeliverCommandCallback, SimulatedNetwork, advance_time
-from tests.unit.saga.test_scheduler import SchedulerHarness, running_scheduler
+from tests.unit.saga.scheduler_harness import SchedulerHarness, running_scheduler
 
 TRACEPARENT = f"00-{'a' * 32}-{'b' * 16}-01"
 

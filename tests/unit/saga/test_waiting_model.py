@@ -31,8 +31,8 @@ from dockyard.saga.state_machine import (
     WriteLogInstruction,
 )
 from order.checkout.orchestrated import CHECKOUT
-from tests.conftest import EXPLORED
 from tests.fakes.saga_waits import TIMEOUT, WaitRow
+from tests.support.summary_sections import EXPLORED
 from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
 from tests.unit.saga.step_builders import Request
 from tests.unit.saga.waiting_model import DAY, Budget, Node, WaitingSagaModel

@@ -5,11 +5,14 @@ from collections.abc import Iterator
 import pytest
 
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
-from tests.conftest import PlatformFactory
 from tests.integration.coordination import contract_cases
-from tests.integration.coordination.conftest import open_harness
 from tests.integration.coordination.contract_cases import ContractCase
-from tests.integration.coordination.harness import ContractViolationError, CoordinationHarness
+from tests.integration.coordination.harness import (
+    ContractViolationError,
+    CoordinationHarness,
+    open_harness,
+)
+from tests.support.platform_factory import PlatformFactory
 
 # For each safeguard: the services in which it is disabled, and a fragment of the expected violation message.
 EXPECTED_VIOLATIONS = {

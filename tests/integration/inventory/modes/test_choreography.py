@@ -6,11 +6,11 @@ from dockyard.messaging.event_envelopes import OutgoingEvent
 from inventory.main import service
 from shop.choreography import CHOREOGRAPHED_CHECKOUT, OrderPlaced
 from shop.orders import OrderLine
-from tests.conftest import DatabaseFactory
 from tests.integration.inventory.harness import serve_inventory
 from tests.support.checkout_event_helpers import make_checkout, make_event, publish
 from tests.support.event_delivery import read_outbox
 from tests.support.server_processes import NAMESPACE
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 SELECT_EVENTS = "SELECT FROM dockyard.outbox WHERE topic = 'checkouts'"

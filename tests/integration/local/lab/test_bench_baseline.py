@@ -6,7 +6,7 @@ import asyncpg
 
 from dockyard.clock import SystemClock
 from lab.load.sql_baseline import DDL_BY_SERVICE, measure_baseline
-from tests.conftest import DatabaseFactory
+from tests.support.temp_databases import DatabaseFactory
 
 
 async def test_baseline_is_measured_and_leaves_no_tables(make_database: DatabaseFactory) -> None:

@@ -20,7 +20,6 @@ from dockyard_cli.local.platform_home import PlatformHomeDirectory
 from dockyard_cli.local.preflight import check_redis
 from dockyard_cli.system import HOST
 from lab.servers.redis_sentinel import SentinelGroup, run_sentinel_group
-from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
 from tests.integration.messaging.harness import (
@@ -31,9 +30,10 @@ from tests.integration.messaging.harness import (
     numbered_events,
     stream_key,
 )
-from tests.integration.messaging.test_redis_failover_and_config import WRITES, check, server_port
+from tests.integration.messaging.redis_servers import WRITES, check, server_port
 from tests.support.server_processes import NAMESPACE
 from tests.support.shop_system import SHOP
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import until
 
 

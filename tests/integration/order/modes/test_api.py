@@ -6,7 +6,7 @@ from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.topics import published_streams
 from shop.choreography import StockRejected
 from tests.integration.order.harness import open_orders
-from tests.integration.order.test_api import post_order, serve_order_service
+from tests.integration.order.served_orders import post_order, serve_order_service
 from tests.support.checkout_event_helpers import make_event, publish
 from tests.support.server_processes import NAMESPACE
 from tests.support.shop_topics import list_topics

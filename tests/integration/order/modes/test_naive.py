@@ -8,9 +8,9 @@ import pytest
 from dockyard import DockyardError, RejectedError, UnavailableError
 from order.checkout import naive
 from order.checkout.coordinator import sagas
-from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 from tests.support.coordination_modes import NAIVE
+from tests.support.temp_databases import DatabaseFactory
 
 
 @pytest.mark.parametrize(

@@ -9,13 +9,11 @@ from payment.service import MIGRATIONS
 from shop.actions import CHARGE
 from shop.choreography import CHOREOGRAPHED_CHECKOUT, PaymentRefunded
 from shop.money import Money
-from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import serve_payment
-from tests.integration.payment.test_api import (
-    provider_net_amounts,
-)
+from tests.integration.payment.api_requests import provider_net_amounts
 from tests.support.checkout_event_helpers import make_checkout
 from tests.support.event_delivery import deliver, read_outbox
+from tests.support.temp_databases import DatabaseFactory
 
 CHECKOUTS = CHOREOGRAPHED_CHECKOUT.topic
 (STEP,) = (step for step in CHOREOGRAPHED_CHECKOUT.steps if step.action is CHARGE)

@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.unit.checkout_model_checking.conftest import StateCountReporter
-from tests.unit.checkout_model_checking.model_checker import explore
+from tests.unit.checkout_model_checking.model_checker import StateCountReporter, explore
 from tests.unit.checkout_model_checking.modes.choreography_model import (
     ChoreographyFaultBudget,
     ChoreographyModel,

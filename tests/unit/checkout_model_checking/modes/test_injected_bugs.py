@@ -3,17 +3,17 @@
 import pytest
 
 from shop.checkout import PARTICIPANTS
+from tests.unit.checkout_model_checking.injected_bugs import (
+    NO_BARRIER,
+    NO_SUSPENSION,
+    expect_violation,
+)
 from tests.unit.checkout_model_checking.model_checker import explore
 from tests.unit.checkout_model_checking.modes.choreography_model import (
     ChoreographyFaultBudget,
     ChoreographyModel,
 )
 from tests.unit.checkout_model_checking.participant_model import ParticipantBehaviour
-from tests.unit.checkout_model_checking.test_injected_bugs import (
-    NO_BARRIER,
-    NO_SUSPENSION,
-    expect_violation,
-)
 
 
 @pytest.mark.parametrize(

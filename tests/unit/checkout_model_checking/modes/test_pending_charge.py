@@ -4,8 +4,11 @@ import pytest
 
 from dockyard.choreography.tracked_rows import RUNNING, WAITING
 from order.domain import OrderStatus
-from tests.unit.checkout_model_checking.conftest import StateCountReporter
-from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
+from tests.unit.checkout_model_checking.model_checker import (
+    InvariantViolationError,
+    StateCountReporter,
+    explore,
+)
 from tests.unit.checkout_model_checking.modes.choreography_model import (
     ChoreographyFaultBudget as Budget,
 )

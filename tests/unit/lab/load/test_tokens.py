@@ -19,7 +19,7 @@ from lab.load.order_generator import GeneratedOrder, generate_orders
 from lab.load.tokens import sign_tokens
 from tests.support.tokens import ISSUER
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
-from tests.unit.lab.load.test_closed_loop_client import HOST, StubHttpResponse, stub_order_service
+from tests.unit.lab.load.stub_orders import HOST, StubHttpResponse, stub_order_service
 
 CLOCK = SystemClock()
 TOKEN = "the-token"
