@@ -13,6 +13,7 @@ from typing import Any
 
 import grpc
 
+import order.checkout.coordinator  # noqa: F401  (it adds a hook to CHECKOUT, which must precede compilation)
 from dockyard import Action, ExecutionMode
 from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import RequestInProgressError

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import order.checkout.coordinator  # noqa: F401  (it adds a hook to CHECKOUT, which must precede compilation)
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.saga.declaration.builder import compile_saga
 from dockyard.saga.declaration.definition import RemoteActivity, SagaPlan, Step, StepKind

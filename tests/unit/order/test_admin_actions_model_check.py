@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+import order.checkout.coordinator  # noqa: F401  (it adds a hook to CHECKOUT, which must precede compilation)
 from dockyard import ConflictError, Saga
 from dockyard.admin import repair_rules as rules
 from dockyard.admin.saga_timeline import SagaTarget

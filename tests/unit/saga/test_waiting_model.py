@@ -19,6 +19,7 @@ from typing import Any, NamedTuple, Self
 import pytest
 from msgspec.structs import replace
 
+import order.checkout.coordinator  # noqa: F401  (it adds a hook to CHECKOUT, which must precede compilation)
 from dockyard import Action, RetryPolicy, Saga, SagaRun, SignalOutcome, Transaction
 from dockyard.saga import state_machine
 from dockyard.saga.declaration.builder import compile_saga
