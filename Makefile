@@ -156,21 +156,21 @@ ci: ## Run the checks of every commit, as CI does
 
 .PHONY: check-all
 check-all: $(STAMP) ## Run every check, which takes hours; STAGES="…" selects stages, and ARGS=--list describes them
-	@$(BIN)/python -m tests.checks $(STAGES) $(ARGS)
+	@$(BIN)/python -m tests.repository.checks $(STAGES) $(ARGS)
 
 # Occasional tasks.
 
 # Run a file of examples/plain on temporary servers, and print its requests and rows: `make plain-saga`.
 plain-%: examples/plain/%.py $(STAMP)
-	@echo "Running $< with the requests in tests/examples/plain/test_$*.py."
+	@echo "Running $< with the requests in tests/repository/examples/plain/test_$*.py."
 	@GRPC_VERBOSITY=ERROR $(BIN)/python -m pytest --quiet --capture=no --show-capture=log --tb=short $(WARNINGS) \
-	  tests/examples/plain/test_$*.py::test_demonstration
+	  tests/repository/examples/plain/test_$*.py::test_demonstration
 
 # Run a file of examples/patterns on temporary servers, and print its requests: `make example-saga`.
 example-%: examples/patterns/%.py $(STAMP)
-	@echo "Running $< with the requests in tests/examples/test_patterns.py."
+	@echo "Running $< with the requests in tests/repository/examples/test_patterns.py."
 	@GRPC_VERBOSITY=ERROR $(BIN)/python -m pytest --quiet --capture=no --show-capture=no --tb=short $(WARNINGS) \
-	  tests/examples/test_patterns.py -k test_$*_
+	  tests/repository/examples/test_patterns.py -k test_$*_
 
 example-retry example-circuit_breaker example-rate_limiting: example-%: $(CLI)
 	@$(BIN)/python examples/patterns/$*.py
@@ -213,15 +213,15 @@ api-accept: $(STAMP)
 costs-accept: $(CLI)
 	@$(BIN)/python -m lab.benchmarks.costs --accept $(ARGS)
 
-# Regenerate the expected output in tests/transcripts; review the diff afterwards.
+# Regenerate the saga transcripts and the generated parts of the documents; review the diff afterwards.
 .PHONY: transcripts
 transcripts: $(STAMP)
-	DOCKYARD_REWRITE_TRANSCRIPTS=1 $(BIN)/python -m pytest tests/transcripts $(ARGS)
+	DOCKYARD_REWRITE_TRANSCRIPTS=1 $(BIN)/python -m pytest tests/framework/saga/transcripts tests/repository/transcripts $(ARGS)
 
 # Retake the console's screenshots in docs/images; needs Chromium.
 .PHONY: screenshots
 screenshots: $(STAMP)
-	$(BIN)/python -m tests.console.lab.screenshots
+	$(BIN)/python -m tests.cli.console.screenshots
 
 # Build the documentation site and serve it at http://127.0.0.1:8000; DOCS_PORT selects another port.
 .PHONY: docs-serve
@@ -247,7 +247,7 @@ sbom: $(DEPLOY_TOOLS)
 # Run mutation tests: inject bugs one at a time and check that the tests fail.
 .PHONY: mutants
 mutants: $(STAMP)
-	$(BIN)/python -m tests.mutants $(ARGS)
+	$(BIN)/python -m tests.repository.mutants $(ARGS)
 
 # Measure the same four-step saga on Dockyard, Restate and DBOS; needs npm.
 .PHONY: bench-peers
@@ -276,7 +276,7 @@ lock: $(UV)
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/peers.in -o requirements/peers.txt
 	$(LOCK) $(UPGRADE) --no-annotate requirements/uv.in -o $(PROJECT_PINS)/uv.txt
 
-# Parts of the stages in tests/checks/stages.py.
+# Parts of the stages in tests/repository/checks/stages.py.
 
 .PHONY: lint
 lint: $(STAMP)

@@ -101,24 +101,26 @@ hypothesis.settings.load_profile("untimed")
 MAX_PROCESSES = 5
 
 
-# The slowest tests run first, so that the workers finish at about the same time. The rest keep their order.
+# The slowest tests run first, so that the workers finish at about the same time. The rest keep their order,
+# with the unit tests at the end.
 LONGEST_FIRST = (
-    "tests/integration/coordination/test_failpoints.py",
+    "tests/framework/guarantees/checkout/crash_sweep/test_failpoints.py",
     "tests/shop/",
-    "tests/once_only/",
-    "tests/faults/",
-    "tests/integration/coordination/test_three_d_secure",
-    "tests/integration/coordination/",
-    "tests/releases/",
-    "tests/integration/handlers/",
-    "tests/integration/local/test_platform_cli.py",
-    "tests/simulation/",
-    "tests/unit/order/test_admin_actions_model_check.py",
-    "tests/unit/saga/test_model_checking.py",
-    "tests/unit/saga/test_waiting_model.py",
-    "tests/e2e/",
-    "tests/unit/checkout_model_checking/",
-    "tests/integration/",
+    "tests/framework/guarantees/once_only/",
+    "tests/framework/guarantees/faults/",
+    "tests/framework/guarantees/checkout/contract/test_three_d_secure.py",
+    "tests/framework/guarantees/checkout/crash_sweep/",
+    "tests/framework/guarantees/checkout/",
+    "tests/framework/guarantees/releases/",
+    "tests/framework/handlers/",
+    "tests/cli/local/test_platform_cli.py",
+    "tests/framework/guarantees/simulation/",
+    "tests/framework/with_shop/unit/order/test_admin_actions_model_check.py",
+    "tests/framework/saga/unit/test_model_checking.py",
+    "tests/framework/saga/unit/test_waiting_model.py",
+    "tests/framework/with_shop/end_to_end/",
+    "tests/lab/",
+    "tests/framework/guarantees/unit/checkout_model_checking/",
 )
 
 
@@ -153,9 +155,9 @@ def pytest_pycollect_makeitem(name: str) -> Generator[None, Any, Any]:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Sort the tests, mark the quick ones, and keep those of a file in one process, where they share its fixtures."""
 
-    def rank(item: pytest.Item) -> int:
+    def rank(item: pytest.Item) -> tuple[int, bool]:
         ranks = (index for index, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
-        return next(ranks, len(LONGEST_FIRST))
+        return next(ranks, len(LONGEST_FIRST)), "/unit/" in item.nodeid
 
     items.sort(key=rank)
 

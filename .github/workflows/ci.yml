@@ -38,7 +38,7 @@ jobs:
         include:
           - os: ubuntu-24.04-arm
             command: make test WARNINGS= ARGS="tests -m 'not sweep and not real_timeouts'" && make check-all STAGES=timeouts
-          - {os: macos-15, command: 'make test WARNINGS= ARGS="tests/unit tests/shop tests/transcripts tests/simulation" && make demo'}
+          - {os: macos-15, command: 'make test WARNINGS= ARGS="tests/*/*/unit tests/shop tests/framework/saga/transcripts tests/repository/transcripts tests/framework/guarantees/simulation" && make demo'}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:

@@ -22,7 +22,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
-      - run: python -m tests.checks.versions "$GITHUB_REF_NAME"
+      - run: python -m tests.repository.checks.versions "$GITHUB_REF_NAME"
       - run: make wheel docs
       - run: helm package k8s/chart --destination build/chart
       - uses: actions/upload-artifact@v6

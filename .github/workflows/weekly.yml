@@ -22,7 +22,7 @@ jobs:
       - id: list
         shell: bash
         run: |
-          stages=$(python3 -m tests.checks --list --json |
+          stages=$(python3 -m tests.repository.checks --list --json |
             jq --compact-output '[map(select(.in_ci).name) | join(" ")] + map(select(.in_ci | not).name)')
           echo "stages=$stages" >>"$GITHUB_OUTPUT"
 

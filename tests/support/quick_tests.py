@@ -4,10 +4,21 @@ import re
 from pathlib import Path
 
 LINE = re.compile(r"^(tests/\S+)(?: +# (.+))?$", re.MULTILINE)
+ROOT = Path(__file__).parents[2]
+
+
+def _expand(name: str) -> list[str]:
+    """Return the directories that a name with `*` matches, as the shell does for `make test`."""
+    if "*" not in name:
+        return [name]
+    return sorted(str(path.relative_to(ROOT)) for path in ROOT.glob(name))
+
+
 # The guarantees and patterns that each directory or test id covers.
 QUICK_TESTS: dict[str, list[str]] = {
     test: covered.split("; ") if covered else []
-    for test, covered in LINE.findall((Path(__file__).parents[1] / "quick.txt").read_text())
+    for name, covered in LINE.findall((ROOT / "tests/quick.txt").read_text())
+    for test in _expand(name)
 }
 
 

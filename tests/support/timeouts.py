@@ -76,7 +76,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if is_marked and item.get_closest_marker("quick"):
         pytest.fail(
             "`make test` must pass on a busy machine;"
-            " move this `real_timeouts` test out of tests/unit and tests/quick.txt",
+            " move this `real_timeouts` test out of the folder `unit` and tests/quick.txt",
             pytrace=False,
         )
 

@@ -1,5 +1,0 @@
-"""The fixtures of the hotels service."""
-
-from tests.integration.participant.hotels_fixtures import hotels, hotels_url
-
-__all__ = ["hotels", "hotels_url"]

@@ -1,0 +1,138 @@
+"""A generated project's Compose file on a real Docker engine. The stage `project-compose` runs this."""
+
+import json
+import os
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import yaml
+
+from tests.repository.deploy.compose_helpers import (
+    ROOT,
+    TRACE_TIMEOUT_SECONDS,
+    DockerCli,
+    DockerUnavailableError,
+)
+from tests.repository.deploy.console_visit import sign_in, wait_for_replicas
+from tests.repository.deploy.external_tools import eventually
+
+PORT_PREFIX = 85
+ENVIRON = {"DOCKYARD_PORT_PREFIX": str(PORT_PREFIX), "DOCKYARD_GRPC_PORT_PREFIX": "95"}
+DOCKYARD = (sys.executable, "-m", "dockyard_cli")
+
+
+class Project:
+    def __init__(self, docker: DockerCli, directory: Path) -> None:
+        self.docker = docker
+        self.directory = directory
+
+    def run(self, *command: str) -> str:
+        environ = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(("DOCKYARD", "COMPOSE"))
+        }
+        result = subprocess.run(
+            command,
+            cwd=self.directory,
+            env=environ | ENVIRON,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert result.returncode == 0, f"{' '.join(command)}\n{result.stdout}{result.stderr}"
+        return result.stdout
+
+    def compose(self, *arguments: str) -> str:
+        return self.run(*self.docker.compose, *arguments)
+
+    def cli(self, *arguments: str) -> str:
+        return self.compose("run", "--rm", "-T", "dockyard", *arguments).strip()
+
+    def adapt_to_this_machine(self) -> None:
+        """Use the third-party images that the checkout selects, and let the build use pip's CA certificate."""
+        lines = (ROOT / ".env").read_text().splitlines() if (ROOT / ".env").exists() else []
+        images = [line for line in lines if "_IMAGE=" in line and not line.startswith("DOCKYARD")]
+        (self.directory / ".env").write_text("\n".join(images))
+        if certificate := os.environ.get("PIP_CERT"):
+            (self.directory / "ca.pem").write_bytes(Path(certificate).read_bytes())
+            build = {"build": {"network": "host", "secrets": ["ca"]}}
+            override = {
+                "services": {"service-image": build, "secrets": build},
+                "secrets": {"ca": {"file": "ca.pem"}},
+            }
+            (self.directory / "docker-compose.override.yml").write_text(yaml.safe_dump(override))
+
+    def add_participant(self, name: str) -> None:
+        """Generate a participant, and add its step to the saga before the pivot."""
+        self.run(*DOCKYARD, "new", "service", name)
+        saga = self.directory / "services/bookings/saga.py"
+        step = f"BOOKING.step({name}.RESERVE, lambda run: {name}.ReserveRequest(item='card', quantity=1))"
+        pivot = "@BOOKING.pivot"
+        saga.write_text(
+            saga.read_text().replace(pivot, f"from contracts import {name}\n{step}\n{pivot}")
+        )
+
+    def book(self, key: str, rooms: int) -> dict[str, Any]:
+        headers = {
+            "Authorization": f"Bearer {self.cli('token', 'ada')}",
+            "Idempotency-Key": key,
+            "Prefer": "wait=30",
+        }
+        url, body = f"http://127.0.0.1:{PORT_PREFIX}01/v1/bookings", {"rooms": rooms}
+        return dict(
+            httpx.post(url, json=body, headers=headers, timeout=60, trust_env=False)
+            .raise_for_status()
+            .json()
+        )
+
+
+def has_trace_of(*services: str) -> bool:
+    """Return whether Jaeger has a trace with spans of exactly these services."""
+    url = f"http://127.0.0.1:{PORT_PREFIX}86/api/traces"
+    traces = (
+        httpx.get(url, params={"service": services[0]}, timeout=60, trust_env=False).json()["data"]
+        or ()
+    )
+    return {*services} in [
+        {process["serviceName"] for process in trace["processes"].values()} for trace in traces
+    ]
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Iterator[Project]:
+    try:
+        docker = DockerCli.find()
+    except DockerUnavailableError as error:
+        pytest.skip(f"no Docker engine: {error}")
+    project = Project(docker, tmp_path / "dockyard-generated")
+    project.directory.mkdir()
+    project.run(*DOCKYARD, "new", "project", ".")
+    project.adapt_to_this_machine()
+    yield project
+    print(project.compose("logs", "--tail", "30"))
+    project.compose("down", "--volumes", "--remove-orphans")
+
+
+def test_a_saga_runs_in_compose_before_and_after_a_service_is_added(project: Project) -> None:
+    project.compose("up", "--build", "--detach")
+    assert project.book("first", rooms=2)["status"] == "confirmed"
+    assert eventually(lambda: has_trace_of("bookings", "rooms", "billing"), TRACE_TIMEOUT_SECONDS)
+
+    # The volumes, with their secrets and databases, are kept.
+    project.add_participant("gift_cards")
+    project.compose("up", "--build", "--detach")
+    assert project.book("second", rooms=2)["status"] == "confirmed"
+    assert project.book("third", rooms=6)["status"] == "rejected"
+    assert eventually(
+        lambda: has_trace_of("bookings", "rooms", "billing", "gift_cards"), TRACE_TIMEOUT_SECONDS
+    )
+    assert json.loads(project.cli("audit", "--json"))["violations"] == 0
+    with sign_in(project.cli("console", "link")) as console:
+        wait_for_replicas(console, Counter(["bookings", "rooms", "billing", "gift_cards"]))

@@ -1,0 +1,191 @@
+"""Tests that make one new shop, and follow its README and its guides in order. The stage `template` runs them."""
+
+import json
+import os
+import subprocess
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import pytest
+
+from lab.new_shop.sources import move
+from tests.repository.architecture.source_files import ROOT
+from tests.repository.template.guides import (
+    FIELD_GUIDE,
+    PARTICIPANT_GUIDE,
+    REMOVAL_GUIDE,
+    TEMPLATE_GUIDE,
+    Step,
+    read_steps,
+    select,
+)
+from tests.support.port_ranges import private_port_offset
+from tests.support.postgres_servers import server_directory
+
+NAME = "pet_shop"
+TIMEOUT_SECONDS = 1800
+# The settings of this repository's platform, tests, Makefile and environment must not reach the project.
+OUTSIDE_VARIABLES = ("DOCKYARD_", "PYTEST_", "MAKE", "MFLAGS", "ARGS", "PYTHONPATH", "VIRTUAL_ENV")
+SAFE_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
+GIFT_REQUEST = {
+    "idempotency_key": "gift-2",
+    "lines": [{"sku": "lamp", "quantity": 1}],
+    "card_token": "tok_ok",
+    "ship_to": {
+        "name": "Ada",
+        "street": "Kai 1",
+        "city": "Kiel",
+        "postcode": "24103",
+        "zone": "DE",
+    },
+    "is_gift": True,
+}
+# `dockyard call` knows the messages only from the service's reflection.
+ORDER_A_GIFT = (
+    f"dockyard call order {NAME}.order.v1.OrderService/PlaceOrder '{json.dumps(GIFT_REQUEST)}'"
+)
+
+
+class NewShop:
+    """A project from `dockyard new shop`, with its own `.venv` and data directory."""
+
+    def __init__(self, parent: Path) -> None:
+        self.directory = parent / "project"
+        self._home = parent / "home"
+        self._port_offset = private_port_offset()
+
+    def create(self) -> None:
+        """Run the first command of "Use the shop as a template" in this repository."""
+        script = read_steps(TEMPLATE_GUIDE)[0].code
+        script = script.replace("../bakery --name bakery", f"{self.directory} --name {NAME}")
+        self.run(script, cwd=ROOT)
+
+    def read(self, page: str, *headings: str) -> list[Step]:
+        """Return the steps of one of the project's own pages, or of some of its sections."""
+        steps = read_steps(self.directory / page)
+        return select(steps, *headings) if headings else steps
+
+    def follow(self, steps: Iterable[Step]) -> str:
+        """Make the edits and run the scripts, and return their output."""
+        output = ""
+        for step in steps:
+            if step.language == "sh":
+                output += self.run(step.code)
+            else:
+                step.apply(self.directory)
+        return output
+
+    def run(self, script: str, cwd: Path | None = None) -> str:
+        """Run a script with `.venv` activated, and return its output. Fails the test if a command fails."""
+        script = script.replace("up --detach", f"up --detach --port-offset {self._port_offset}")
+        script = script.replace("127.0.0.1:8101", f"127.0.0.1:{8101 + self._port_offset}")
+        environ = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(OUTSIDE_VARIABLES)
+        }
+        environ["DOCKYARD_HOME"] = str(self._home)
+        environ["PATH"] = f"{self.directory}/.venv/bin{os.pathsep}{environ['PATH']}"
+
+        result = subprocess.run(
+            ["bash", "-ec", script],
+            cwd=cwd or self.directory,
+            env=environ,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=TIMEOUT_SECONDS,
+            check=False,
+        )
+        print(script, result.stdout, sep="\n")
+        assert result.returncode == 0, script
+        return result.stdout
+
+
+@pytest.fixture(scope="module")
+def shop() -> Iterator[NewShop]:
+    with server_directory() as parent:
+        shop = NewShop(parent)
+        shop.create()
+        yield shop
+        shop.run("dockyard down")
+
+
+def test_a_new_shop_passes_its_ci(shop: NewShop) -> None:
+    script = read_steps(TEMPLATE_GUIDE)[1].code
+    output = shop.run(script.replace("../bakery", str(shop.directory)))
+
+    assert "The contracts match" in output
+    assert " passed" in output
+
+
+def test_the_readme_confirms_and_rejects_an_order(shop: NewShop) -> None:
+    output = shop.follow(shop.read("README.md", "Run it"))
+
+    for outcome in ("is confirmed", "is rejected: zone-not-served", "no violations"):
+        assert outcome in output
+
+
+def test_a_new_field_reaches_the_read_model_and_grpc_reflection(shop: NewShop) -> None:
+    before = shop.run(f"dockyard up --detach; if {ORDER_A_GIFT}; then false; fi; dockyard down")
+    assert 'no field named "is_gift"' in " ".join(before.split())
+
+    assert shop.follow(shop.read(FIELD_GUIDE)).count('"is_gift":true') == 2
+
+    after = shop.run(f"dockyard up --detach; {ORDER_A_GIFT}; dockyard down")
+    assert '"is_gift": true' in after
+
+
+def test_a_step_in_only_one_mode_stops_the_start_and_fails_the_check(shop: NewShop) -> None:
+    advice = shop.follow(shop.read(PARTICIPANT_GUIDE, "Generate"))
+    assert PARTICIPANT_GUIDE in advice
+    assert (shop.directory / "services/packing/migrations/versions/v1_initial.py").is_file()
+
+    step, undo = shop.read(PARTICIPANT_GUIDE, "Add the step")
+    shop.follow([*shop.read(PARTICIPANT_GUIDE, "Build"), step])
+    log = shop.run("if dockyard up --detach; then false; fi; dockyard logs order; dockyard down")
+    refusal = " ".join(log.split())
+    assert "add reserve-packing to the mode choreographed" in refusal
+    assert "add an `undo` of reserve-packing" in refusal
+    assert "saga checkout v1" in shop.run("if dockyard check --no-database; then false; fi")
+    shop.follow([undo])
+
+
+def test_a_new_participant_takes_part_in_every_mode(shop: NewShop) -> None:
+    shop.follow(shop.read(PARTICIPANT_GUIDE, "Join", "Give it a field", "Test it"))
+
+    checks = shop.directory / "tests/packing_checks.py"
+    checks.write_text(move(Path(__file__).with_name(checks.name).read_text()))
+    modes = ",".join([*SAFE_MODES, "naive"])
+    shop.run(f"DOCKYARD_ORDER_COORDINATION_MODES={modes} make test ARGS={checks}")
+    checks.unlink()
+
+
+def test_a_new_participant_is_in_the_trace_of_every_mode(shop: NewShop) -> None:
+    shop.run("dockyard up --detach")
+    for mode in SAFE_MODES:
+        shop.run(f"dockyard order place lamp=1 --coordination {mode}")
+        assert "packing" in shop.run("dockyard trace")
+    shop.run("dockyard down")
+
+
+def test_the_shop_passes_its_ci_with_the_field_and_the_participant(shop: NewShop) -> None:
+    assert "tests/test_packing.py" in shop.follow(shop.read("README.md", "Check each change"))
+
+
+def test_the_shop_passes_its_ci_without_the_cart_kafka_and_the_other_modes(shop: NewShop) -> None:
+    shop.run('rm -r "$DOCKYARD_HOME"')  # The page is for a shop that has no data.
+    output = shop.follow(shop.read(REMOVAL_GUIDE))
+
+    for outcome in ("is confirmed", "cancelled", "is rejected: zone-not-served", "no violations"):
+        assert outcome in output
+    assert "cart" not in (shop.directory / "docker-compose.yml").read_text()
+    assert not (shop.directory / "k8s/base/cart.yaml").exists()
+
+    requirements = (shop.directory / "requirements.txt").read_text()
+    assert "kafka" not in requirements
+    assert "://" not in requirements
+
+
+def test_an_erasure_completes_without_the_cart(shop: NewShop) -> None:
+    shop.run("dockyard up --detach; dockyard customer erase ada; dockyard down")
