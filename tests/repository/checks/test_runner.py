@@ -106,8 +106,12 @@ def test_only_adjacent_stages_that_may_overlap_run_at_once(
 
 def test_some_stage_runs_each_file_of_checks() -> None:
     """Pytest collects a file named `*_checks.py` only if a command names it."""
-    callers = [stage.command for stage in STAGES.values()]
-    callers += [path.read_text() for path in (ROOT / "tests").rglob("test_*.py")]
     files = [str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("*_checks.py")]
+    commands = [stage.command for stage in STAGES.values()]
+    staged = [ROOT / file for file in files if any(file in command for command in commands)]
+
+    # A test that a stage runs may itself run a file, as in a generated project.
+    tests = [*(ROOT / "tests").rglob("test_*.py"), *staged]
+    callers = [*commands, *(path.read_text() for path in tests)]
 
     assert files and [file for file in files if not any(file in caller for caller in callers)] == []

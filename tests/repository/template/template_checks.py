@@ -154,8 +154,9 @@ def test_a_step_in_only_one_mode_stops_the_start_and_fails_the_check(shop: NewSh
 def test_a_new_participant_takes_part_in_every_mode(shop: NewShop) -> None:
     shop.follow(shop.read(PARTICIPANT_GUIDE, "Join", "Give it a field", "Test it"))
 
-    checks = shop.directory / "tests/packing_checks.py"
-    checks.write_text(move(Path(__file__).with_name(checks.name).read_text()))
+    source = ROOT / "tests/repository/template/packing_checks.py"
+    checks = shop.directory / "tests" / source.name
+    checks.write_text(move(source.read_text()))
     modes = ",".join([*SAFE_MODES, "naive"])
     shop.run(f"DOCKYARD_ORDER_COORDINATION_MODES={modes} make test ARGS={checks}")
     checks.unlink()
