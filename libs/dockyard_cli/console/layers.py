@@ -124,7 +124,8 @@ def _arrange_group(callers_first: Sequence[str], calls: Sequence[Call]) -> Arran
         moved = [other for other in sequence if other != name] + [name]
         candidate = _sort_layers(_fill_layers(moved, calls))
         if count_crossings(candidate) < count_crossings(best):
-            sequence, best = moved, candidate
+            sequence = moved
+            best = candidate
 
     return best
 
