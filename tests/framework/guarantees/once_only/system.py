@@ -192,6 +192,7 @@ class PlainSystem:
         self._receipts: list[Receipt] = []
         self._announcements: list[str] = []
         self._reported: set[str] = set()
+        self._on_order_end: Callable[[], None] = lambda: None
 
     async def listen_for_failpoints(self) -> None:
         server = await self._stack.enter_async_context(
@@ -250,6 +251,7 @@ class PlainSystem:
             receipt.cancellation_state = await self._follow(
                 replica, receipt, f"{receipt.saga_id}/cancel"
             )
+        self._on_order_end()
 
     async def _follow(self, replica: str, receipt: Receipt, saga_id: str) -> str:
         while True:
@@ -318,9 +320,15 @@ class PlainSystem:
     async def working(
         self, timeout_seconds: float = WORK_TIMEOUT_SECONDS
     ) -> AsyncIterator[asyncio.TaskGroup]:
-        """Yield a group for clients and faults. Fail unless they and all of the system's work end in time."""
+        """Yield a group for clients and faults. Fail unless they and all of the system's work end in time.
+
+        The time begins again whenever an order ends. All handlers of a service write one row, so many orders take
+        turns, and on a busy machine each turn can take thirty times as long.
+        """
+        loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(timeout_seconds):
+            async with asyncio.timeout(timeout_seconds) as timeout:
+                self._on_order_end = lambda: timeout.reschedule(loop.time() + timeout_seconds)
                 async with asyncio.TaskGroup() as group:
                     yield group
                 await self.settle()
