@@ -59,6 +59,9 @@ def _create_context_without_public_cas(*args: Any, **kwargs: Any) -> ssl.SSLCont
 _create_default_context = ssl.create_default_context
 ssl.create_default_context = _create_context_without_public_cas
 
+# By default, pytest shows the values of a failed assertion only in test files, and not in the helpers beside them.
+pytest.register_assert_rewrite("tests.cli", "tests.framework", "tests.lab", "tests.repository")
+
 tracing.install_provider()
 
 # As in a service. With the default thresholds, imports and model checks spend much of their time on garbage collection.

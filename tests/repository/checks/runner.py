@@ -80,7 +80,7 @@ class Report:
         return self.results[name].verdict if name in self.results else "not run"
 
     def to_table(self, names: Iterable[str]) -> str:
-        row = "{:16} {:8} {:>7}  {:9} {:>9}  {}".format
+        row = "{:19} {:8} {:>7}  {:9} {:>9}  {}".format
         lines = [row("stage", "result", "time", "commit", "seed", "details")]
         total_seconds = 0.0
         for name in names:

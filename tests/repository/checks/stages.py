@@ -58,6 +58,11 @@ def _install_if(requirement: Requirement, target: str) -> str:
 
 
 INSTALL_HELM = f"command -v helm >/dev/null || {_install_if(MICROMAMBA, '.venv/helm/bin/helm')}"
+INSTALL_NODE = _install_if(MICROMAMBA, ".venv/kubernetes/bin/kubelet")
+NODE_PYTEST = (
+    'PATH="$PATH:$PWD/.venv/kubernetes/bin:$PWD/.venv/kubernetes/lib/cni:$PWD/.venv/helm/bin"'
+    f" {PYTEST} --verbose"
+)
 INSTALL_CLUSTERS = f"make install-ha && {_install_if(JAVA, 'install-cassandra')}"
 CHECK_MANIFESTS = (
     f"make .venv/deploy/bin/kubectl && ({INSTALL_HELM})"
@@ -326,12 +331,18 @@ SLOW_STAGES = (
     Stage(
         "kubernetes",
         "The Helm chart and the dev overlay in real pods, under load",
-        f"({INSTALL_HELM})"
-        f' && ([ -n "$DOCKYARD_KUBE_CONTEXT" ] || {_install_if(MICROMAMBA, ".venv/kubernetes/bin/kubelet")})'
-        ' && PATH="$PATH:$PWD/.venv/kubernetes/bin:$PWD/.venv/kubernetes/lib/cni:$PWD/.venv/helm/bin"'
-        f" {PYTEST} --verbose tests/repository/deploy/kubernetes_live_checks.py",
+        f'({INSTALL_HELM}) && ([ -n "$DOCKYARD_KUBE_CONTEXT" ] || {INSTALL_NODE})'
+        f" && {NODE_PYTEST} tests/repository/deploy/kubernetes_live_checks.py",
         (DOCKER,),
         timeout_minutes=90,
+    ),
+    Stage(
+        "template-containers",
+        "A new shop confirms an order in Compose, in the dev overlay and in the Helm chart",
+        f"({INSTALL_HELM}) && ({INSTALL_NODE})"
+        f" && {NODE_PYTEST} tests/repository/template/container_checks.py",
+        (DOCKER,),
+        timeout_minutes=60,
     ),
     Stage(
         "drills",

@@ -27,9 +27,9 @@ def copy_checkout(directory: Path) -> Path:
     return directory
 
 
-def readme_commands(containing: str) -> str:
+def readme_commands(containing: str, root: Path = ROOT) -> str:
     """Return the one block of shell commands in k8s/README.md that contains a text."""
-    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "k8s/README.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```sh\n(.*?)```", (root / "k8s/README.md").read_text(), re.DOTALL)
     (block,) = (block for block in blocks if containing in block)
     return str(block)
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import yaml
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
@@ -125,25 +126,9 @@ class ComposeProject:
         """
         order = self.run_cli("order", "place", "lamp=1")
         assert order["status"] == "confirmed", order
-        with httpx.Client(
-            base_url=f"http://127.0.0.1:{self.ports[0]}86", timeout=60, trust_env=False
-        ) as jaeger:
-            search = {
-                "service": "order",
-                "tags": json.dumps({"dockyard.order.id": order["order_id"]}),
-            }
-            traces: list[dict[str, Any]] = []
 
-            def is_complete() -> bool:
-                traces[:] = (
-                    jaeger.get("/api/traces", params=search).raise_for_status().json()["data"]
-                )
-                return has_one_complete_trace(traces)
-
-            assert wait_until(is_complete, SystemClock(), TRACE_TIMEOUT_SECONDS), (
-                f"Jaeger has no complete trace: {traces}"
-            )
-            return str(jaeger.base_url.join(f"/trace/{traces[0]['traceID']}"))
+        jaeger = f"http://127.0.0.1:{self.ports[0]}86"
+        return f"{jaeger}/trace/{wait_for_trace(jaeger, order['order_id'])}"
 
     def replace(self, job: str, service: str) -> None:
         """Run a one-off Compose job, then recreate a service and wait until it is healthy.
@@ -256,6 +241,22 @@ def compose_project(
         project.down()
 
 
+def adapt_to_this_machine(project: Path) -> None:
+    """Make a generated project use the third-party images that the checkout selects, and pip's CA certificate."""
+    lines = (ROOT / ".env").read_text().splitlines() if (ROOT / ".env").exists() else []
+    images = [line for line in lines if "_IMAGE=" in line and not line.startswith("DOCKYARD")]
+    (project / ".env").write_text("\n".join(images))
+
+    if certificate := os.environ.get("PIP_CERT"):
+        (project / "ca.pem").write_bytes(Path(certificate).read_bytes())
+        build = {"build": {"network": "host", "secrets": ["ca"]}}
+        override = {
+            "services": {"service-image": build, "secrets": build},
+            "secrets": {"ca": {"file": "ca.pem"}},
+        }
+        (project / "docker-compose.override.yml").write_text(yaml.safe_dump(override))
+
+
 @contextmanager
 def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
     """Call `order` repeatedly in a thread for the duration of a `with` block, and yield the list of results.
@@ -308,6 +309,26 @@ def background_orders(project: ComposeProject, directory: Path) -> Iterator[list
 def find_failures(summary: Mapping[str, Any]) -> list[str]:
     """Return the failed requests and the unexpected order outcomes from the JSON output of `dockyard demo`."""
     return [*summary["failed"], *summary["unexpected_outcomes"]]
+
+
+def fetch_text(url: str) -> str:
+    return httpx.get(url, timeout=60, trust_env=False).raise_for_status().text
+
+
+def wait_for_trace(jaeger: str, order_id: str, fetch: Callable[[str], str] = fetch_text) -> str:
+    """Wait until Jaeger has exactly one trace of an order, with spans of every service, and return its id."""
+    search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order_id})}
+    url = str(httpx.URL(f"{jaeger}/api/traces", params=search))
+    traces: list[dict[str, Any]] = []
+
+    def is_complete() -> bool:
+        traces[:] = json.loads(fetch(url))["data"] or ()
+        return has_one_complete_trace(traces)
+
+    assert wait_until(is_complete, SystemClock(), TRACE_TIMEOUT_SECONDS), (
+        f"Jaeger has no complete trace: {traces}"
+    )
+    return str(traces[0]["traceID"])
 
 
 def has_one_complete_trace(traces: Sequence[Mapping[str, Any]]) -> bool:

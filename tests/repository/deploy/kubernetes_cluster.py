@@ -40,13 +40,14 @@ Manifest = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """A client for the namespace `dockyard`. Each command has the options that select the cluster."""
+    """A client for one namespace. Each command has the options that select the cluster."""
 
     command: tuple[str, ...]
     helm_command: tuple[str, ...]
+    namespace: str = "dockyard"
 
     def run(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        command = [*self.command, "--namespace=dockyard", *arguments]
+        command = [*self.command, f"--namespace={self.namespace}", *arguments]
         return subprocess.run(
             command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT_SECONDS
         )
@@ -89,10 +90,19 @@ def find_missing_for_node() -> list[str]:
 
 
 @contextmanager
-def run_node(docker: DockerCli, images: Collection[str]) -> Iterator[Cluster]:
-    """Run a Kubernetes node that has these images of the Docker engine, for the duration of a `with` block."""
+def run_node(
+    docker: DockerCli, server_images: Collection[str], system: str = "dockyard"
+) -> Iterator[Cluster]:
+    """Run a Kubernetes node for the duration of a `with` block, with images of the Docker engine.
+
+    Args:
+        docker: The client of that engine.
+        server_images: The third-party images.
+        system: The name of the system's own images, and of its namespace.
+    """
+    images = [f"{system}:{VERSION}", f"{system}-tools:{VERSION}", *server_images]
     # Every pod needs a sandbox container that only waits. The node cannot pull the usual one.
-    dockerfile = f'FROM dockyard:{VERSION}\nENTRYPOINT ["sleep", "infinity"]\n'.encode()
+    dockerfile = f'FROM {system}:{VERSION}\nENTRYPOINT ["sleep", "infinity"]\n'.encode()
     subprocess.run(
         [docker.client, "build", "--quiet", f"--tag={PAUSE_IMAGE}", "-"],
         input=dockerfile,
@@ -106,7 +116,7 @@ def run_node(docker: DockerCli, images: Collection[str]) -> Iterator[Cluster]:
         try:
             enter = ("nsenter", f"--target={process.pid}", "--net")
             config = f"--kubeconfig={directory}/kubeconfig"
-            cluster = Cluster((*enter, "kubectl", config), (*enter, "helm", config))
+            cluster = Cluster((*enter, "kubectl", config), (*enter, "helm", config), system)
 
             def is_ready() -> bool:
                 assert process.poll() is None, f"the node has stopped\n{_read_logs(directory)}"

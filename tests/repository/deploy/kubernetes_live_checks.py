@@ -3,29 +3,25 @@
 Each class has one installation, on a node of its own or in the kubectl context in DOCKYARD_KUBE_CONTEXT.
 """
 
-import json
 import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import Any
 
-import httpx
 import pytest
 import yaml
 
 from shop.service_names import SERVICE_NAMES
 from tests.repository.deploy.checkout_files import copy_checkout, readme_commands, workflow_scripts
 from tests.repository.deploy.compose_helpers import (
-    ComposeProject,
     DockerCli,
     DockerUnavailableError,
     find_failures,
-    has_one_complete_trace,
     repeat_in_background,
+    wait_for_trace,
 )
-from tests.repository.deploy.external_tools import eventually
 from tests.repository.deploy.helm_chart import NO_HELM
 from tests.repository.deploy.kubernetes_cluster import (
     VERSION,
@@ -34,18 +30,21 @@ from tests.repository.deploy.kubernetes_cluster import (
     find_missing_for_node,
     run_node,
 )
+from tests.repository.deploy.kubernetes_shop import (
+    CLIENT,
+    JAEGER,
+    TIMEOUT,
+    fetch_in_client,
+    pull_server_images,
+    run_cli,
+    start_client,
+    use_images_in_overlay,
+    use_images_in_values,
+)
 
 CONTEXT = os.environ.get("DOCKYARD_KUBE_CONTEXT", "")
-CLIENT = Path(__file__).with_name("kubernetes_client.yaml")
 CONSOLE_VISIT = Path(__file__).with_name("console_visit.py")
 ORDERS = 300
-TIMEOUT = "--timeout=6m"
-# The images of the servers in the manifests, by Compose service.
-SERVER_IMAGES = {
-    "postgres": "docker.io/library/postgres",
-    "redis": "docker.io/library/redis",
-    "jaeger": "docker.io/jaegertracing/jaeger",
-}
 # A target file without the databases, so that `dockyard demo` does not audit them while their pod is being deleted.
 LOAD_TARGET = "/tmp/load.json"
 WRITE_LOAD_TARGET = """
@@ -53,7 +52,6 @@ import json, os, pathlib, sys
 target = json.loads(pathlib.Path(os.environ["DOCKYARD_HOME"]).read_text())
 pathlib.Path(sys.argv[1]).write_text(json.dumps(target | {"database_urls": {}}))
 """
-FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
 
 
 @pytest.fixture(scope="module")
@@ -72,18 +70,8 @@ def docker() -> DockerCli:
 
 @pytest.fixture(scope="module")
 def server_images(request: pytest.FixtureRequest) -> dict[str, str]:
-    """Return the image for each server on a local node. It is the one that Compose uses, which may be a stand-in."""
-    if CONTEXT:
-        return {}
-    docker: DockerCli = request.getfixturevalue("docker")
-    services = yaml.safe_load(
-        ComposeProject(docker, "dockyard-images", (81, 91)).compose("config")
-    )["services"]
-    images = {name: services[service]["image"] for service, name in SERVER_IMAGES.items()}
-    for image in images.values():
-        if not docker.run("images", "--quiet", image):
-            docker.run("pull", image)
-    return images
+    """Return the image for each server on a local node."""
+    return {} if CONTEXT else pull_server_images(request.getfixturevalue("docker"))
 
 
 @pytest.fixture(scope="class")
@@ -91,8 +79,7 @@ def empty_cluster(
     request: pytest.FixtureRequest, server_images: dict[str, str]
 ) -> Iterator[Cluster]:
     if not CONTEXT:
-        images = [f"dockyard:{VERSION}", f"dockyard-tools:{VERSION}", *server_images.values()]
-        with run_node(request.getfixturevalue("docker"), images) as node:
+        with run_node(request.getfixturevalue("docker"), server_images.values()) as node:
             yield node
         return
     cluster = Cluster(("kubectl", f"--context={CONTEXT}"), ("helm", f"--kube-context={CONTEXT}"))
@@ -107,16 +94,6 @@ def empty_cluster(
 def wait_for_rollout(cluster: Cluster) -> None:
     cluster.kubectl("rollout", "status", "deployment", TIMEOUT)
     cluster.kubectl("rollout", "status", "statefulset", TIMEOUT)
-
-
-def run_cli(cluster: Cluster, *arguments: str) -> dict[str, Any]:
-    """Run a `dockyard` command in the client pod, and return its JSON output."""
-    result = cluster.run("exec", "client", "--", "dockyard", *arguments, "--json")
-    return (
-        dict(json.loads(result.stdout))
-        if result.stdout
-        else {"failed": [result.stderr], "unexpected_outcomes": []}
-    )
 
 
 @contextmanager
@@ -180,24 +157,14 @@ class TestChart:
     ) -> Path:
         """Return a directory in which the README's commands work, with the images that the cluster has."""
         directory = copy_checkout(tmp_path_factory.mktemp("checkout"))
-        path = directory / "k8s/values/development.yaml"
-        values = yaml.safe_load(path.read_text())
-        values["image"]["tag"] = VERSION
-        for server in ("postgres", "redis") if server_images else ():
-            values["development"][f"{server}Image"] = server_images[SERVER_IMAGES[server]]
-        path.write_text(yaml.safe_dump(values))
-        client = CLIENT.read_text().replace(
-            "image: dockyard-tools", f"image: dockyard-tools:{VERSION}"
-        )
-        (directory / "client.yaml").write_text(client)
+        use_images_in_values(directory / "k8s/values/development.yaml", server_images)
         return directory
 
     @pytest.fixture(scope="class")
     @classmethod
     def cluster(cls, empty_cluster: Cluster, checkout: Path) -> Cluster:
         empty_cluster.run_script(readme_commands("helm install"), checkout)
-        empty_cluster.kubectl("apply", "-f", checkout / "client.yaml")
-        empty_cluster.kubectl("wait", "--for=condition=Ready", "pod/client", TIMEOUT)
+        start_client(empty_cluster)
         return empty_cluster
 
     def test_the_first_order_is_confirmed(self, cluster: Cluster) -> None:
@@ -246,26 +213,7 @@ class TestDevOverlay:
         """Return a copy of the dev overlay with the client pod, and with the images that the cluster has."""
         directory = k8s / "overlays/dev"
         shutil.copy(CLIENT, directory / "client.yaml")
-        path = directory / "kustomization.yaml"
-        kustomization = yaml.safe_load(path.read_text())
-        kustomization["resources"].append("client.yaml")
-        for own_image in kustomization["images"]:
-            own_image["newTag"] = VERSION
-        for name, image in server_images.items():
-            new_name, _, tag = image.partition(":")
-            kustomization["images"].append(
-                {"name": name, "newName": new_name, "newTag": tag or "latest"}
-            )
-        # Kubernetes would try to pull an image whose tag is `latest`.
-        policy = {
-            "op": "add",
-            "path": "/spec/template/spec/containers/0/imagePullPolicy",
-            "value": "IfNotPresent",
-        }
-        kustomization["patches"] = [
-            {"target": {"kind": "Deployment|StatefulSet"}, "patch": json.dumps([policy])}
-        ]
-        path.write_text(yaml.safe_dump(kustomization))
+        use_images_in_overlay(directory, server_images, resources=["client.yaml"])
         return directory
 
     @pytest.fixture(scope="class")
@@ -280,17 +228,7 @@ class TestDevOverlay:
     def test_the_first_order_is_confirmed_and_found_in_jaeger(self, cluster: Cluster) -> None:
         order = run_cli(cluster, "order", "place", "lamp=1")
         assert order.get("status") == "confirmed", order
-        search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order["order_id"]})}
-        url = str(httpx.URL("http://jaeger:16686/api/traces", params=search))
-
-        def find_traces() -> list[dict[str, Any]]:
-            return list(
-                json.loads(cluster.kubectl("exec", "client", "--", "python3", "-c", FETCH, url))[
-                    "data"
-                ]
-            )
-
-        assert eventually(lambda: has_one_complete_trace(find_traces())), find_traces()
+        wait_for_trace(JAEGER, order["order_id"], partial(fetch_in_client, cluster))
 
     def test_the_console_shows_every_pod_and_has_a_playground(self, cluster: Cluster) -> None:
         visit_console(cluster)

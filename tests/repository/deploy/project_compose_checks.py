@@ -11,13 +11,12 @@ from typing import Any
 
 import httpx
 import pytest
-import yaml
 
 from tests.repository.deploy.compose_helpers import (
-    ROOT,
     TRACE_TIMEOUT_SECONDS,
     DockerCli,
     DockerUnavailableError,
+    adapt_to_this_machine,
 )
 from tests.repository.deploy.console_visit import sign_in, wait_for_replicas
 from tests.repository.deploy.external_tools import eventually
@@ -54,20 +53,6 @@ class Project:
 
     def cli(self, *arguments: str) -> str:
         return self.compose("run", "--rm", "-T", "dockyard", *arguments).strip()
-
-    def adapt_to_this_machine(self) -> None:
-        """Use the third-party images that the checkout selects, and let the build use pip's CA certificate."""
-        lines = (ROOT / ".env").read_text().splitlines() if (ROOT / ".env").exists() else []
-        images = [line for line in lines if "_IMAGE=" in line and not line.startswith("DOCKYARD")]
-        (self.directory / ".env").write_text("\n".join(images))
-        if certificate := os.environ.get("PIP_CERT"):
-            (self.directory / "ca.pem").write_bytes(Path(certificate).read_bytes())
-            build = {"build": {"network": "host", "secrets": ["ca"]}}
-            override = {
-                "services": {"service-image": build, "secrets": build},
-                "secrets": {"ca": {"file": "ca.pem"}},
-            }
-            (self.directory / "docker-compose.override.yml").write_text(yaml.safe_dump(override))
 
     def add_participant(self, name: str) -> None:
         """Generate a participant, and add its step to the saga before the pivot."""
@@ -114,7 +99,7 @@ def project(tmp_path: Path) -> Iterator[Project]:
     project = Project(docker, tmp_path / "dockyard-generated")
     project.directory.mkdir()
     project.run(*DOCKYARD, "new", "project", ".")
-    project.adapt_to_this_machine()
+    adapt_to_this_machine(project.directory)
     yield project
     print(project.compose("logs", "--tail", "30"))
     project.compose("down", "--volumes", "--remove-orphans")
