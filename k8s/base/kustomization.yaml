@@ -21,7 +21,7 @@ configMapGenerator:
       - DOCKYARD_ORDER_ADMIN_HTTP_PORT=8121
       - DOCKYARD_ORDER_GRPC_PORT=9101
       - DOCKYARD_ORDER_INTERNAL_GRPC_PORT=9111
-      - DOCKYARD_ORDER_ALLOWED_HOSTS=localhost,127.0.0.1,order,order-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,order.example.com
+      - DOCKYARD_ORDER_ALLOWED_HOSTS=localhost,127.0.0.1,order,order-admin,order.dockyard,order-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,order.example.com
       - 'DOCKYARD_ORDER_PEERS={"payment": "payment-grpc:9112", "inventory": "inventory-grpc:9113", "shipping": "shipping-grpc:9114"}'
       - DOCKYARD_ORDER_DATABASE_URL_FILE=/secrets/database_url
       - DOCKYARD_ORDER_REDIS_URL_FILE=/secrets/redis_url
@@ -37,7 +37,7 @@ configMapGenerator:
       - DOCKYARD_PAYMENT_ADMIN_HTTP_PORT=8122
       - DOCKYARD_PAYMENT_GRPC_PORT=9102
       - DOCKYARD_PAYMENT_INTERNAL_GRPC_PORT=9112
-      - DOCKYARD_PAYMENT_ALLOWED_HOSTS=localhost,127.0.0.1,payment,payment-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,payment.example.com
+      - DOCKYARD_PAYMENT_ALLOWED_HOSTS=localhost,127.0.0.1,payment,payment-admin,payment.dockyard,payment-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,payment.example.com
       - 'DOCKYARD_PAYMENT_PEERS={"order": "order-grpc:9111", "psp": "https://provider.example.com"}'
       - 'DOCKYARD_PAYMENT_CALLERS=["order"]'
       - DOCKYARD_PAYMENT_DATABASE_URL_FILE=/secrets/database_url
@@ -56,7 +56,7 @@ configMapGenerator:
       - DOCKYARD_INVENTORY_ADMIN_HTTP_PORT=8123
       - DOCKYARD_INVENTORY_GRPC_PORT=9103
       - DOCKYARD_INVENTORY_INTERNAL_GRPC_PORT=9113
-      - DOCKYARD_INVENTORY_ALLOWED_HOSTS=localhost,127.0.0.1,inventory,inventory-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,inventory.example.com
+      - DOCKYARD_INVENTORY_ALLOWED_HOSTS=localhost,127.0.0.1,inventory,inventory-admin,inventory.dockyard,inventory-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,inventory.example.com
       - 'DOCKYARD_INVENTORY_PEERS={"order": "order-grpc:9111"}'
       - 'DOCKYARD_INVENTORY_CALLERS=["order"]'
       - DOCKYARD_INVENTORY_DATABASE_URL_FILE=/secrets/database_url
@@ -72,7 +72,7 @@ configMapGenerator:
       - DOCKYARD_SHIPPING_ADMIN_HTTP_PORT=8124
       - DOCKYARD_SHIPPING_GRPC_PORT=9104
       - DOCKYARD_SHIPPING_INTERNAL_GRPC_PORT=9114
-      - DOCKYARD_SHIPPING_ALLOWED_HOSTS=localhost,127.0.0.1,shipping,shipping-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,shipping.example.com
+      - DOCKYARD_SHIPPING_ALLOWED_HOSTS=localhost,127.0.0.1,shipping,shipping-admin,shipping.dockyard,shipping-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,shipping.example.com
       - 'DOCKYARD_SHIPPING_PEERS={"order": "order-grpc:9111"}'
       - 'DOCKYARD_SHIPPING_CALLERS=["order"]'
       - DOCKYARD_SHIPPING_DATABASE_URL_FILE=/secrets/database_url
@@ -88,7 +88,7 @@ configMapGenerator:
       - DOCKYARD_CART_ADMIN_HTTP_PORT=8125
       - DOCKYARD_CART_GRPC_PORT=9105
       - DOCKYARD_CART_INTERNAL_GRPC_PORT=9115
-      - DOCKYARD_CART_ALLOWED_HOSTS=localhost,127.0.0.1,cart,cart-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,cart.example.com
+      - DOCKYARD_CART_ALLOWED_HOSTS=localhost,127.0.0.1,cart,cart-admin,cart.dockyard,cart-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,cart.example.com
       - 'DOCKYARD_CART_PEERS={"order": "http://order:8101"}'
       - DOCKYARD_CART_DATABASE_URL_FILE=/secrets/database_url
       - DOCKYARD_CART_REDIS_URL_FILE=/secrets/redis_url

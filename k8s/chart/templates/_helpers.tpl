@@ -92,8 +92,9 @@
       {{- end }}
     {{- end }}
     {{- $hostsKey := print $service.envPrefix "ALLOWED_HOSTS" }}
-    {{- $cluster := print "*." $.Release.Namespace }}
-    {{- $hosts := list (get $env $hostsKey) $cluster (print $cluster ".svc") (print $cluster ".svc.cluster.local") }}
+    {{- $namespace := $.Release.Namespace }}
+    {{- $hosts := list (get $env $hostsKey) (print $name "." $namespace) (print $name "-admin." $namespace) }}
+    {{- $hosts = concat $hosts (list (print "*." $namespace ".svc") (print "*." $namespace ".svc.cluster.local")) }}
     {{- $_ := set $env $hostsKey (concat $hosts $service.hosts | join ",") }}
     {{- with $.Values.otlpEndpoint }}
       {{- $_ := set $env "OTEL_EXPORTER_OTLP_ENDPOINT" . }}

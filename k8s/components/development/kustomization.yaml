@@ -25,7 +25,7 @@ configMapGenerator:
       - DOCKYARD_PSP_HOST=0.0.0.0
       - DOCKYARD_PSP_HTTP_PORT=8109
       - DOCKYARD_PSP_ADMIN_HTTP_PORT=8129
-      - DOCKYARD_PSP_ALLOWED_HOSTS=localhost,127.0.0.1,psp,psp-admin,*.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local
+      - DOCKYARD_PSP_ALLOWED_HOSTS=localhost,127.0.0.1,psp,psp-admin,psp.dockyard,psp-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local
       - 'DOCKYARD_PSP_PEERS={"payment": "http://payment:8102"}'
       - DOCKYARD_PSP_DATABASE_URL_FILE=/secrets/database_url
       - DOCKYARD_PSP_PEER_SECRETS_FILE=/secrets/peer_secrets

@@ -287,8 +287,14 @@ class Deployment:
             hosts: Its names outside the namespace. By default, those in the cluster and its public ones.
         """
         if hosts is None:
-            hosts = [f"*.{self.name}{domain}" for domain in ("", ".svc", ".svc.cluster.local")]
-            hosts += self.public_hosts(service)
+            # `*.NAMESPACE` would accept an attacker's domain if the namespace is also a top-level domain, as `shop` is.
+            hosts = [
+                f"{service.host}.{self.name}",
+                f"{service.host}-admin.{self.name}",
+                f"*.{self.name}.svc",
+                f"*.{self.name}.svc.cluster.local",
+                *self.public_hosts(service),
+            ]
 
         urls = {
             peer.name: f"http://{peer.host_name}:{peer.http_port}" for peer in service.http_peers

@@ -229,8 +229,8 @@ def test_a_service_accepts_its_names_in_any_namespace() -> None:
         K8S, PRODUCTION | {"services": {"order": {"hosts": ["shop.example"]}}}, "staging"
     )
     hosts = set(environment(manifests, "order")["DOCKYARD_ORDER_ALLOWED_HOSTS"].split(","))
-    assert {"order", "*.staging.svc", "shop.example"} <= hosts
-    assert hosts.isdisjoint({"*.dockyard.svc", "order.example.com"})
+    assert {"order", "order.staging", "*.staging.svc", "shop.example"} <= hosts
+    assert hosts.isdisjoint({"*.staging", "*.dockyard.svc", "order.example.com"})
 
 
 def test_a_services_values_change_only_its_own_pods() -> None:

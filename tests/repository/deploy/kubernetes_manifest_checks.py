@@ -411,6 +411,8 @@ async def test_production_services_accept_their_peers_once_the_issuer_is_set(tre
             f"{name}-admin.dockyard.svc.cluster.local",
         ):
             assert await accepts_host(deployed[name], host), host
+        # A namespace can have the name of a top-level domain, such as `shop`.
+        assert not await accepts_host(deployed[name], "attacker.dockyard")
     check_peer_credentials(deployed, secrets)
 
 
