@@ -20,6 +20,8 @@ PROTOBUF_KEYWORDS = re.compile(
 DRIVER_PACKAGES = ("cassandra", "geomet")
 # Kubernetes has the namespaces `default` and `kube-*`, and PostgreSQL refuses the roles `pg_*`.
 RESERVED_BY_SERVERS = re.compile(r"default|kube_.*|pg(_.*)?")
+# Kustomize would rename the services' image to this, and then rename it again.
+TOOLS_PLACEHOLDER = "dockyard_tools"
 
 # The guides are written for a shop of this name.
 EXAMPLE_NAME = "bakery"
@@ -69,6 +71,8 @@ def check_shop_name(name: str, shop: System) -> None:
         raise _refuse(name, "is a keyword of YAML")
     if RESERVED_BY_SERVERS.fullmatch(name):
         raise _refuse(name, "is reserved by PostgreSQL or Kubernetes")
+    if name == TOOLS_PLACEHOLDER:
+        raise _refuse(name, "stands for the image of the `dockyard` command in the manifests")
     if name in DRIVER_PACKAGES or find_spec(f"{name}_cli"):
         raise _refuse(name, "would hide an installed package")
 

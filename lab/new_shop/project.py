@@ -15,11 +15,11 @@ import tomlkit
 
 from dockyard_cli import System
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.generator.files import write_files
+from dockyard_cli.generator.files import GeneratorError, write_files
 from dockyard_cli.generator.framework import PINS, Framework
 from dockyard_cli.generator.project import create_directory, render_project
 from lab.new_shop.names import apply_name, check_shop_name
-from lab.new_shop.sources import find_sources, move, read_source
+from lab.new_shop.sources import find_sources, is_among_sources, move, read_source
 
 REPOSITORY = Path(__file__).parents[2]
 README = Path(__file__).with_name("README.md.in")
@@ -45,9 +45,14 @@ def create_shop(directory: Path, name: str) -> list[Path]:
     """Write a project with a copy of the shop, and return the paths of its files. After an error, nothing has changed.
 
     Raises:
-        GeneratorError: If the name cannot be used, or the directory is not empty.
+        GeneratorError: If the name or the directory cannot be used.
         HostEnvironmentError: If a development tool is missing or fails, or a file cannot be written.
     """
+    if is_among_sources(REPOSITORY, directory):
+        raise GeneratorError(
+            f"a project in {directory} would be copied into the next one: choose a directory outside {REPOSITORY}"
+        )
+
     check_shop_name(name, System.find(REPOSITORY))
     if not all(map(find_spec, TOOLS)):
         raise HostEnvironmentError(

@@ -8,7 +8,7 @@ from pathlib import Path
 from dockyard_cli.deployment.render import MARKER
 from dockyard_cli.errors import HostEnvironmentError
 
-# Nothing else is copied, so the secrets and caches in a checkout stay there.
+# Nothing else is copied, and no hidden file. So the `.env` files and `secrets` directories of a checkout stay there.
 PATTERNS = (
     "LICENSE",
     "dockyard.toml",
@@ -78,9 +78,18 @@ def find_sources(repository: Path) -> Iterator[Path]:
     for pattern in PATTERNS:
         for file in sorted(repository.glob(pattern)):
             path = file.relative_to(repository)
+            if any(part.startswith(".") for part in path.parts):
+                continue
+
             first_line = file.read_text(encoding="utf-8").partition("\n")[0]
             if not LEFT_OUT.fullmatch(path.as_posix()) and MARKER not in first_line:
                 yield path
+
+
+def is_among_sources(repository: Path, directory: Path) -> bool:
+    """Return whether a directory is inside one from which files are copied."""
+    tops = {Path(pattern).parts[0] for pattern in PATTERNS}
+    return any(directory.resolve().is_relative_to(repository.resolve() / top) for top in tops)
 
 
 def move(text: str) -> str:

@@ -47,11 +47,11 @@ def _create_environment() -> jinja2.Environment:
     return environment
 
 
-def check_absent(paths: Iterable[Path]) -> None:
+def check_absent(paths: Iterable[Path], hint: str) -> None:
     """Raise `GeneratorError` if one of the paths exists, because the generator never replaces a user's file."""
     for path in paths:
-        if path.exists():
-            raise GeneratorError(f"{path} already exists: remove it, or choose another name")
+        if path.exists() or path.is_symlink():
+            raise GeneratorError(f"{path} already exists: remove it, or {hint}")
 
 
 def write_files(files: Mapping[Path, str | bytes]) -> None:

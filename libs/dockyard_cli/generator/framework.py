@@ -131,8 +131,14 @@ def _read_packages() -> Iterator[tuple[str, bytes]]:
         directory = Path(package.__path__[0])
         for path in sorted(directory.rglob("*")):
             name = path.relative_to(directory.parent)
-            if path.is_file() and "__pycache__" not in name.parts:
+            if path.is_file() and not _is_local_file(name):
                 yield name.as_posix(), path.read_bytes()
+
+
+def _is_local_file(path: Path) -> bool:
+    """Return whether a file is a cache or is hidden, as `.env` is. The template of a hidden file is neither."""
+    is_hidden = path.suffix != ".jinja" and any(part.startswith(".") for part in path.parts)
+    return is_hidden or "__pycache__" in path.parts
 
 
 def _read_metadata(info: str) -> Iterator[tuple[str, bytes]]:

@@ -52,7 +52,7 @@ def create_directory(directory: Path, write: Callable[[Path], None]) -> list[Pat
             if path.is_file()
         }
 
-        check_absent(staged)
+        check_absent(staged, "choose another directory")
         with undo_on_error(staged):
             write_files({path: source.read_bytes() for path, source in staged.items()})
             for path, source in staged.items():

@@ -150,7 +150,7 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
         stubs = _compile_stubs(path.relative_to(Path(system.root, "proto")), text)
         files |= {source / name: stub for name, stub in stubs.items()}
 
-    check_absent(files)
+    check_absent(files, "choose another name")
     files[file] = _add_entry(file.read_text(encoding="utf-8"), system, service, caller)
     with undo_on_error(files):
         write_files(files)

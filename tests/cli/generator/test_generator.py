@@ -1,5 +1,6 @@
 """Tests of `dockyard new` that run no generated service. tests/cli/generator/generator_checks.py runs them."""
 
+import io
 import re
 import shutil
 import subprocess
@@ -16,7 +17,7 @@ from dockyard_cli.check.snapshot_file import read_snapshot
 from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
-from dockyard_cli.generator.framework import Framework, vendor_framework
+from dockyard_cli.generator.framework import Framework, build_wheel, vendor_framework
 from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.service import (
     COORDINATOR,
@@ -311,3 +312,26 @@ def test_vendor_refuses_a_system_that_was_not_generated(tmp_path: Path) -> None:
     with pytest.raises(GeneratorError, match="does not install the framework"):
         vendor_framework(tmp_path)
     assert snapshot(tmp_path) == {}
+
+
+def test_a_hidden_file_beside_the_framework_stays_out_of_its_wheel(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("clock.py", ".env", ".cache/token", "templates/.gitignore.jinja"):
+        (tmp_path / "dockyard" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "dockyard" / name).touch()
+    monkeypatch.setattr("dockyard.__path__", [str(tmp_path / "dockyard")])
+
+    with zipfile.ZipFile(io.BytesIO(build_wheel())) as wheel:
+        names = [name for name in wheel.namelist() if name.startswith("dockyard/")]
+
+    assert names == ["dockyard/clock.py", "dockyard/templates/.gitignore.jinja"]
+
+
+def test_a_project_is_not_written_through_a_broken_link(tmp_path: Path) -> None:
+    (tmp_path / "project").mkdir()
+    (tmp_path / "project/.gitignore").symlink_to(tmp_path / "outside")
+
+    with pytest.raises(GeneratorError, match=r"gitignore already exists: .* another directory"):
+        create_project(tmp_path / "project", Framework.parse(GIT_URL))
+    assert not (tmp_path / "outside").exists()

@@ -310,6 +310,7 @@ def test_git_keeps_the_line_endings_on_windows(project: Path, tmp_path: Path) ->
         ("no", "YAML"),
         ("pg", "PostgreSQL"),
         ("kube_system", "Kubernetes"),
+        ("dockyard_tools", "image"),
     ],
 )
 def test_a_name_that_cannot_work_is_refused(name: str, problem: str, tmp_path: Path) -> None:
@@ -352,11 +353,27 @@ def test_nothing_is_written_if_a_tool_fails(
 
 def test_the_secrets_in_a_checkout_are_not_copied(tmp_path: Path) -> None:
     overlay = Path("k8s/overlays/dev/kustomization.yaml")
-    for path in (overlay, "k8s/overlays/dev/secrets/tools/target.json", "services/order/.env"):
+    for path in (
+        overlay,
+        "k8s/overlays/dev/secrets/tools/target.json",
+        "services/order/.env",
+        "services/order/.venv/settings.py",
+    ):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text("text")
+    (tmp_path / "services/order/.#domain.py").symlink_to("an editor's lock")
 
     assert [*find_sources(tmp_path)] == [overlay]
+
+
+def test_a_project_cannot_be_among_the_files_that_the_next_one_copies(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "dockyard.toml").write_text((ROOT / "dockyard.toml").read_text())
+    monkeypatch.setattr(generator, "REPOSITORY", tmp_path)
+
+    with pytest.raises(GeneratorError, match="would be copied"):
+        generator.create_shop(tmp_path / "services/bakery", "bakery")
 
 
 def test_make_test_in_this_repository_selects_the_tests_of_a_generated_service(
