@@ -1,5 +1,6 @@
 """Tests that deploy a new shop as its own documents say. The stage `template-containers` runs them."""
 
+import json
 import re
 import shutil
 from collections.abc import Iterator
@@ -39,7 +40,7 @@ from tests.support.postgres_servers import server_directory
 DEPLOYMENT = "pet-shop"
 PORT_PREFIX = 86
 USE_OWN_PORTS = f"export DOCKYARD_PORT_PREFIX={PORT_PREFIX} DOCKYARD_GRPC_PORT_PREFIX=96\n"
-CONFIRMED = re.compile(r"(ord_\w+) is confirmed")
+CONFIRMED = re.compile(r"The order is confirmed\.\n.*/(ord_\w+)")
 
 
 @pytest.fixture(scope="module")
@@ -79,8 +80,11 @@ def cluster(docker: DockerCli, shop: NewShop, server_images: dict[str, str]) -> 
 def order_by_full_name(cluster: Cluster) -> str:
     """Place an order at the address that a client in another namespace uses, and return its id."""
     url = f"http://order.{DEPLOYMENT}.svc.cluster.local:8101"
-    order = run_cli(cluster, "order", "place", "lamp=1", "--url", url)
-    assert order.get("status") == "confirmed", order
+    # The command signs its own tokens only for the addresses in its target file.
+    script = f"DOCKYARD_TOKEN=$(dockyard token ada) dockyard order place lamp=1 --url {url} --json"
+    order = json.loads(cluster.kubectl("exec", "client", "--", "sh", "-c", script))
+
+    assert order["status"] == "confirmed", order
     return str(order["order_id"])
 
 
