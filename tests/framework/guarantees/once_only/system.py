@@ -323,7 +323,7 @@ class PlainSystem:
         """Yield a group for clients and faults. Fail unless they and all of the system's work end in time.
 
         The time begins again whenever an order ends. All handlers of a service write one row, so many orders take
-        turns, and on a busy machine each turn can take thirty times as long.
+        turns, and on a busy machine each turn takes many times as long.
         """
         loop = asyncio.get_running_loop()
         try:
