@@ -287,7 +287,7 @@ class Deployment:
             hosts: Its names outside the namespace. By default, those in the cluster and its public ones.
         """
         if hosts is None:
-            # `*.NAMESPACE` would accept an attacker's domain if the namespace is also a top-level domain, as `shop` is.
+            # `*.NAMESPACE` would accept an attacker's domain if the namespace is also a top-level domain, as `app` is.
             hosts = [
                 f"{service.host}.{self.name}",
                 f"{service.host}-admin.{self.name}",
