@@ -29,8 +29,8 @@ GROUP_COMMIT_ENV = "PLAIN_GROUP_COMMIT"
 STREAMING_ENV = "PLAIN_STREAMING"
 IS_STREAMING = STREAMING_ENV in os.environ
 GROUP_COMMIT = bool(os.environ.get(GROUP_COMMIT_ENV))
-# With behaviours, a step waits for longer than its handler may run, as it does by default.
-CALL_TIMEOUT_SECONDS = 5.0 if IS_DIRECTED else 1.5
+CALL_TIMEOUT_ENV = "PLAIN_CALL_TIMEOUT_SECONDS"
+CALL_TIMEOUT_SECONDS = float(os.environ.get(CALL_TIMEOUT_ENV, "1.5"))
 LOSE_RESPONSE = b"L"
 CLOSED = "the gate is closed"
 PACKING_SECONDS = 0.25

@@ -21,7 +21,7 @@ from tests.framework.guarantees.once_only.behaviours import (
 )
 from tests.framework.guarantees.once_only.cases import COMPARED_SITES, SITES, Case, End, check_case
 from tests.framework.guarantees.once_only.checker import Receipt
-from tests.framework.guarantees.once_only.contracts import CLOSED
+from tests.framework.guarantees.once_only.contracts import CALL_TIMEOUT_ENV, CLOSED
 from tests.framework.guarantees.once_only.shapes import BEHAVIOUR_SEED, Order
 from tests.framework.guarantees.once_only.system import (
     MAKE_DEADLINES_DUE,
@@ -42,6 +42,8 @@ SETTINGS = TEST_SETTINGS | {
     "lease_seconds": 60,
     "hold_timeout_seconds": 3600,
 }
+# A step waits for this much longer than its handler may run, as it does by default.
+CALL_MARGIN_SECONDS = 3
 
 # A case is starting until its handler first runs. So a slow machine starts the cases more slowly.
 MAX_STARTING_CASES = 6
@@ -94,11 +96,14 @@ class DirectedSystem(PlainSystem):
     """The test's side of the cases. `run_directed_system` creates it."""
 
     def __init__(
-        self, stack: AsyncExitStack, settings: Mapping[str, object], *, group_commit: bool
+        self, stack: AsyncExitStack, settings: Mapping[str, float], *, group_commit: bool
     ) -> None:
         super().__init__(stack, BEHAVIOUR_SEED, group_commit=group_commit)
         self.settings = {**SETTINGS, **settings}
         self.request_timeout_seconds = WORK_TIMEOUT_SECONDS
+        self._variables[CALL_TIMEOUT_ENV] = str(
+            settings["handler_timeout_seconds"] + CALL_MARGIN_SECONDS
+        )
         self._cases: dict[str, Case] = {}
         self._watched: dict[str, Case] = {}
         self._lock_holders: dict[str, Any] = {}
@@ -374,7 +379,7 @@ def _find_end(case: Case, states: set[str]) -> End | None:
 
 @asynccontextmanager
 async def run_directed_system(
-    start_platform: PlatformFactory, settings: Mapping[str, object], *, group_commit: bool
+    start_platform: PlatformFactory, settings: Mapping[str, float], *, group_commit: bool
 ) -> AsyncIterator[DirectedSystem]:
     async with AsyncExitStack() as stack:
         system = DirectedSystem(stack, settings, group_commit=group_commit)
