@@ -1,10 +1,11 @@
 """Tests that a schedule runs once for each due time, despite replicas, restarts, outages and summer time."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+import asyncpg
 import pytest
 
 from dockyard import RejectedError, Service, Transaction
@@ -17,6 +18,11 @@ from tests.support.waiting import until
 
 YEARLY = "0 3 1 1 *"
 SELECT_DUE = "SELECT scheduled_at FROM dockyard.jobs"
+SELECT_WAITING = (
+    "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+)
+# As a replica does when it stores the next of several missed runs.
+MAKE_DUE = "UPDATE dockyard.jobs SET scheduled_at = clock_timestamp(), due_at = clock_timestamp()"
 
 
 @pytest.fixture
@@ -46,7 +52,7 @@ async def replica(
 
 async def test_replicas_catch_up_with_each_missed_time_once_and_in_order(url: str) -> None:
     async with replica(url, now=datetime(2020, 6, 1, tzinfo=UTC)), replica(url), replica(url):
-        await until(lambda: rows(url, f"{SELECT_DUE} WHERE scheduled_at > now()"))
+        await until(lambda: rows(url, f"{SELECT_DUE} WHERE scheduled_at > clock_timestamp()"))
     ((next_at,),) = await rows(url, SELECT_DUE)
     years = [year for year in range(2021, next_at.year) if year != 2022]
     assert await rows(url, "TABLE sent") == [
@@ -62,6 +68,26 @@ async def test_only_a_release_with_other_times_moves_the_next_run(url: str) -> N
     assert await rows(url, SELECT_DUE) == [(datetime(2101, 1, 1, 2, tzinfo=UTC),)]
     async with replica(url, "0 3 1 7 *", now=datetime(2100, 6, 1, tzinfo=UTC)):
         await until(lambda: rows(url, f"{SELECT_DUE} WHERE scheduled_at = '2100-07-01 01:00Z'"))
+
+
+async def test_a_release_with_other_times_keeps_a_run_that_became_due_while_it_waited(
+    url: str,
+) -> None:
+    async with replica(url, now=datetime(2100, 6, 1, tzinfo=UTC)):
+        pass
+
+    async with AsyncExitStack() as stack:
+        old_replica = await asyncpg.connect(url)
+        stack.push_async_callback(old_replica.close)
+        async with old_replica.transaction():
+            await old_replica.execute("SELECT FROM dockyard.jobs FOR UPDATE")
+            await stack.enter_async_context(replica(url, "0 3 1 7 *"))
+            await until(lambda: rows(url, SELECT_WAITING))
+            await old_replica.execute(MAKE_DUE)
+
+        await until(lambda: rows(url, "TABLE sent"))
+
+    assert await rows(url, "SELECT note FROM sent") == [("2101",)]
 
 
 @pytest.mark.parametrize(
