@@ -126,6 +126,17 @@ LONGEST_FIRST = (
     "tests/framework/guarantees/unit/checkout_model_checking/",
 )
 
+# The shop's tests have no markers, because a copy of the shop runs them all. Here, these get the marker `sweep`.
+SLOW_SHOP_TESTS = (
+    "tests/shop/checkout/test_crashes.py::test_checkout_survives_every_crash[choreographed]",
+    "tests/shop/checkout/test_crashes.py::test_checkout_survives_every_crash[tcc]",
+    "tests/shop/checkout/test_crashes.py::test_checkout_survives_every_crash[twophase]",
+    "tests/shop/checkout/test_crashes.py::test_cancellation_survives_every_crash",
+    "tests/shop/checkout/test_crashes.py::test_order_waits_for_a_participant_that_is_down",
+    "tests/shop/payment/test_participant.py::TestCharge::test_crash_changes_nothing",
+    "tests/shop/shipping/test_participant.py::TestBookShipment::test_crash_changes_nothing",
+)
+
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(early_failures)
@@ -156,7 +167,7 @@ def pytest_pycollect_makeitem(name: str) -> Generator[None, Any, Any]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Sort the tests, mark the quick ones, and keep those of a file in one process, where they share its fixtures."""
+    """Sort and mark the tests, and keep those of a file in one process, where they share its fixtures."""
 
     def rank(item: pytest.Item) -> tuple[int, bool]:
         ranks = (index for index, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
@@ -167,7 +178,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if any(selects(name, item.nodeid) for name in QUICK_TESTS):
             item.add_marker(pytest.mark.quick)
-        # The shop's tests share one system. They also run without xdist, so they have no markers of their own.
+        if any(selects(name, item.nodeid) for name in SLOW_SHOP_TESTS):
+            item.add_marker(pytest.mark.sweep)
+        # The shop's tests share one system.
         if item.nodeid.startswith("tests/shop/") and "system" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.xdist_group("shop"))
         if not item.get_closest_marker("xdist_group") and not item.get_closest_marker("sweep"):

@@ -29,6 +29,7 @@ def is_valid(event: object, **changes: object) -> bool:
     )
 
 
+@pytest.mark.sweep
 def test_the_command_describes_services_that_print_and_register_the_same_metric(
     tmp_path: Path,
 ) -> None:

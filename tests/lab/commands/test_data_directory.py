@@ -60,13 +60,8 @@ def find_own_platform(stderr: str) -> LocalPlatform:
     return LocalPlatform.open(Path(announced[1]))
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        "demo --orders 20",
-        pytest.param("bench --seconds 1 --concurrency 2", marks=pytest.mark.sweep),
-    ],
-)
+@pytest.mark.sweep
+@pytest.mark.parametrize("command", ["demo --orders 20", "bench --seconds 1 --concurrency 2"])
 def test_a_load_command_leaves_the_users_shop_alone(command: str, shop: LocalPlatform) -> None:
     pid = shop.pid("payment")
 

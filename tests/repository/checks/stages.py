@@ -73,7 +73,7 @@ CHECK_MANIFESTS = (
 FIND_TESTS = "grep -rl --include='test_*.py'"
 SWEEP = (
     f"{PARALLEL_PYTEST} -m 'sweep and not real_timeouts'"
-    f" $({FIND_TESTS} --exclude-dir=once_only mark.sweep tests)"
+    f" $({FIND_TESTS} --exclude-dir=once_only mark.sweep tests) tests/shop"
 )
 # A busy machine can fail these tests, so they get only two workers.
 TIMED_PYTEST = (

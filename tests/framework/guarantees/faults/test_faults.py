@@ -239,6 +239,7 @@ def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: Faulty
     assert_consistent(faulty, traffic)
 
 
+@pytest.mark.sweep
 def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None:
     """Check that orders stay consistent and no service crashes while the disk of PostgreSQL, Redis and logs is full."""
     with small_disk(server_directory / "faulty", megabytes=600) as disk:

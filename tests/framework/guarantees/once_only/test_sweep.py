@@ -173,6 +173,7 @@ async def test_a_fault_at_any_point_leaves_each_effect_once(
         record_property(KILLED, description)
 
 
+@pytest.mark.sweep
 @pytest.mark.xdist_group("once-only-sample")
 async def test_each_run_survives_a_fault_at_one_point(start_platform: PlatformFactory) -> None:
     async with run_plain_system(start_platform) as system:

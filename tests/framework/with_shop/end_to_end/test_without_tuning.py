@@ -4,6 +4,8 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
+
 from dockyard.audit import audit
 from dockyard_cli.local.options import PlatformOptions
 from shop.service_names import MESSAGING_SERVICES
@@ -14,6 +16,7 @@ from tests.support.platform_factory import PlatformFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 
+@pytest.mark.sweep
 def test_concurrent_orders_are_correct_without_prefetch_and_group_commit(
     start_platform: PlatformFactory,
 ) -> None:

@@ -73,6 +73,7 @@ async def test_demonstration(shop: Shop) -> None:
     await shop.assert_sold(1)
 
 
+@pytest.mark.sweep_except("order-visa-14", "inventory-unknown-4", "payment-visa-4")
 @pytest.mark.parametrize(
     ("victim", "card", "kills"),
     [
