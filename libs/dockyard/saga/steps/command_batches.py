@@ -221,6 +221,7 @@ def _mark_in_doubt(
     """Replace each unavailable outcome of a repeated call, and each rejection that was not stored, with `InDoubtError`.
 
     They prove only that the last call had no effect. The earlier call, which the saga does not see, may have had one.
+    The participant's message is kept, because it becomes the reason of a parked saga.
     """
 
     def convert(outcome: CommandOutcome) -> CommandOutcome:
@@ -234,9 +235,10 @@ def _mark_in_doubt(
                 seconds = get_retry_after(outcome)
                 return InDoubtError(outcome.message, code=outcome.code, retry_after_seconds=seconds)
 
-        is_unstored_rejection = isinstance(outcome, RejectedError) and not outcome.is_stored
-        if is_unstored_rejection or isinstance(outcome, UnavailableError):
-            return in_doubt_error
+        if isinstance(outcome, RejectedError) and outcome.is_stored:
+            return outcome
+        if isinstance(outcome, RejectedError | UnavailableError):
+            return type(in_doubt_error)(f"{outcome.message} ({in_doubt_error.message})")
         return outcome
 
     return [convert(outcome) for outcome in outcomes]

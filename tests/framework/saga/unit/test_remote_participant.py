@@ -395,6 +395,39 @@ async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(
     assert isinstance(task.result(), RejectedError if is_stored else InDoubtError)
 
 
+@pytest.mark.parametrize("repetition", ["resent", "hedged"])
+@pytest.mark.parametrize(
+    "response",
+    [
+        participant_pb2.Result(rejection=participant_pb2.Rejection(message="the hotel is closed")),
+        participant_pb2.Result(
+            fault=participant_pb2.Fault(
+                kind=participant_pb2.FAULT_KIND_UNAVAILABLE, message="the hotel is closed"
+            )
+        ),
+    ],
+    ids=["rejection", "unavailable"],
+)
+async def test_a_repeated_call_keeps_the_participants_message(
+    repetition: str, response: participant_pb2.Result
+) -> None:
+    server = FakeParticipantServer(response)
+    if repetition == "resent":
+        server.failures = [StreamLostError("the peer closed the stream")]
+    server.gate.clear()
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(server.execute("undo immediate"))
+        await run_until_idle()
+        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
+        await run_until_idle()
+        server.gate.set()
+
+    error = task.result()
+    assert isinstance(error, InDoubtError)
+    assert "the hotel is closed" in error.message
+
+
 async def test_handler_timeout_keeps_its_code_and_does_not_open_the_circuit_breaker() -> None:
     fault = participant_pb2.Fault(
         kind=participant_pb2.FAULT_KIND_UNAVAILABLE, code="handler-timeout"

@@ -319,8 +319,8 @@ MUTANTS = (
     Mutant(
         "a resent command's rejection hides its first call",
         "libs/dockyard/saga/steps/command_batches.py",
-        "if is_unstored_rejection or isinstance",
-        "if isinstance",
+        "isinstance(outcome, RejectedError | UnavailableError)",
+        "isinstance(outcome, UnavailableError)",
         (
             "tests/framework/saga/unit/test_remote_participant.py::test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored",
         ),
