@@ -140,6 +140,7 @@ class Case:
 
     Attributes:
         subject: The id of the work, and of its rows.
+        attempts: The failed attempts of its saga's step. One that times out in a queue never runs the handler.
         reason: What an operator or the client is told about the failure.
         dead_letter_reason: What an operator was told before the deadline aborted the flow.
         counted_error: The error of its job, if that has counted several failures. A slow machine could explain one.
@@ -150,6 +151,7 @@ class Case:
     site_name: str
     subject: str = ""
     runs: int = 0
+    attempts: int = 0
     has_seen_a_change: bool = False
     counted_error: str = ""
     quick_writes: int = 0

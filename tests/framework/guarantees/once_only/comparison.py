@@ -40,7 +40,7 @@ class Pair(NamedTuple):
     @property
     def is_decided_by_a_limit(self) -> bool:
         """Whether both have retried the handler as often as they may, and at least one has then given up."""
-        return all(case.runs >= MAX_ATTEMPTS for case in self) and any(
+        return all(max(case.runs, case.attempts) >= MAX_ATTEMPTS for case in self) and any(
             case.end is not End.SUCCEEDED for case in self
         )
 

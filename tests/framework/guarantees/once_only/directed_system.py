@@ -86,6 +86,10 @@ SELECT_STATES = """
         UNION ALL SELECT id, what, '' FROM all_effects
     ) AS states (subject, state, reason) WHERE subject = ANY($1)
 """
+SELECT_ATTEMPTS = """
+    SELECT coalesce(max((entry->>'attempt')::int), 0) FROM dockyard.saga_log
+     WHERE saga_id = $1 AND entry->>'type' = 'StepFailed'
+"""
 SELECT_FAILURE_CODES = """
     SELECT saga_id, entry->>'code' FROM dockyard.saga_log WHERE entry->>'type' = 'UndoDecided'
      UNION ALL SELECT transaction_id, failure_code FROM dockyard.tracked_choreographies
@@ -209,6 +213,7 @@ class DirectedSystem(PlainSystem):
             self._watched.pop(case.subject, None)
             await self._unlock(case)
 
+        case.attempts = await self._pools["desk"].fetchval(SELECT_ATTEMPTS, case.subject)
         await self._keep_receipt(case)
         for problem in [*check_case(case), *await self._check_rows(case)]:
             self._violations.append(f"{case.name}: {problem}")
