@@ -465,7 +465,7 @@ MUTANTS = (
         "libs/dockyard/db/database.py",
         "BACKGROUND_SHARE = 0.75",
         "BACKGROUND_SHARE = 1",
-        (f"{OUTCOMES}::test_background_work_leaves_connections_for_requests[subscribers]",),
+        (f"{OUTCOMES}::test_background_work_leaves_connections_for_requests[batches]",),
     ),
     Mutant(
         "a change to an object of an ended session is lost",
