@@ -248,7 +248,7 @@ class DirectedSystem(PlainSystem):
             await self._post(next(self._desks), f"/begin/{work}", {"name": case.subject})
 
     async def _send_command(self, case: Case) -> None:
-        """Act as a client that retries after a server's error, but only twice if the handler is broken."""
+        """Act as a client that retries after a 429 or a server's error, but only twice if the handler is broken."""
         headers = {"Idempotency-Key": case.subject}
         while case.end is None:
             url = f"{self._urls[next(self._desks)]}/begin/command"
@@ -261,7 +261,8 @@ class DirectedSystem(PlainSystem):
 
                 case.reason += response.text
                 gives_up = case.behaviour.expectation is Expectation.FAILS and case.runs > 2
-                if response.is_client_error or gives_up:
+                is_busy = response.status_code == httpx.codes.TOO_MANY_REQUESTS
+                if not is_busy and (response.is_client_error or gives_up):
                     case.end = End.REFUSED
             await asyncio.sleep(POLL_SECONDS)
 

@@ -33,8 +33,16 @@ SELECTIONS = {
 }
 
 
-@pytest.mark.sweep_except("sample")
-@pytest.mark.parametrize("selection", SELECTIONS)
+# The sample runs apart in CI, because these cases can reach the product's fixed timeouts on a busy machine.
+@pytest.mark.parametrize(
+    "selection",
+    [
+        pytest.param(
+            name, marks=pytest.mark.real_timeouts if name == "sample" else pytest.mark.sweep
+        )
+        for name in SELECTIONS
+    ],
+)
 async def test_healthy_work_succeeds_and_broken_work_ends_with_its_cause(
     start_platform: PlatformFactory, selection: str
 ) -> None:

@@ -46,8 +46,16 @@ LATE_FLOWS = 12
 MAX_REFUNDS = 4
 
 
-@pytest.mark.sweep_except("sample")
-@pytest.mark.parametrize("selection", SELECTIONS)
+# The sample runs apart in CI, because these cases can reach the product's fixed timeouts on a busy machine.
+@pytest.mark.parametrize(
+    "selection",
+    [
+        pytest.param(
+            name, marks=pytest.mark.real_timeouts if name == "sample" else pytest.mark.sweep
+        )
+        for name in SELECTIONS
+    ],
+)
 async def test_a_choreography_ends_as_a_saga_would(
     start_platform: PlatformFactory, selection: str
 ) -> None:
