@@ -1,6 +1,7 @@
 """Context managers that run HTTP and gRPC servers on real sockets for tests."""
 
 import asyncio
+import secrets
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
@@ -28,12 +29,20 @@ HTTP2_SETTINGS_FRAME = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 DEFAULT_CONNECTION_OPTIONS = GrpcServerConnectionOptions()
 
 
+def _listen_on_unused_port() -> socket.socket:
+    """Listen above Linux's ephemeral ports. The gRPC clients of earlier tests may still reconnect to one of those."""
+    for _ in range(100):
+        with suppress(OSError):
+            return socket.create_server(("127.0.0.1", secrets.choice(range(61_000, 65_536))))
+    raise RuntimeError("no port above 61000 is free")
+
+
 @asynccontextmanager
 async def serve_http(
     app: ASGIApp, options: HttpServerOptions = HTTP_OPTIONS
 ) -> AsyncIterator[httpx.AsyncClient]:
     """Serve an ASGI application on a free port with the production HTTP server, and yield a client for it."""
-    listener = socket.create_server(("127.0.0.1", 0))
+    listener = _listen_on_unused_port()
     server = HttpServer(app, listener, options)
     port = listener.getsockname()[1]
     async with asyncio.TaskGroup() as group:
