@@ -372,6 +372,22 @@ async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
     assert type(task.result()) is InDoubtError
 
 
+async def execute_twice(server: FakeParticipantServer, spec: str, repetition: str) -> object:
+    """Return the outcome of a command that is "resent" after a lost stream, or "hedged" because it is slow."""
+    if repetition == "resent":
+        server.failures = [StreamLostError("the peer closed the stream")]
+    server.gate.clear()
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(server.execute(spec))
+        await run_until_idle()
+        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
+        await run_until_idle()
+        server.gate.set()
+
+    return task.result()
+
+
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize("repetition", ["resent", "hedged"])
 async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(
@@ -382,17 +398,9 @@ async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(
     )
     rejection = await server.execute("do immediate")
     assert isinstance(rejection, RejectedError) and rejection.is_stored == is_stored
-    server.failures = (
-        [StreamLostError("the peer closed the stream")] if repetition == "resent" else []
-    )
-    server.gate.clear()
-    async with asyncio.TaskGroup() as group:
-        task = group.create_task(server.execute("do immediate"))
-        await run_until_idle()
-        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
-        await run_until_idle()
-        server.gate.set()
-    assert isinstance(task.result(), RejectedError if is_stored else InDoubtError)
+
+    outcome = await execute_twice(server, "do immediate", repetition)
+    assert isinstance(outcome, RejectedError if is_stored else InDoubtError)
 
 
 @pytest.mark.parametrize("repetition", ["resent", "hedged"])
@@ -411,19 +419,8 @@ async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(
 async def test_a_repeated_call_keeps_the_participants_message(
     repetition: str, response: participant_pb2.Result
 ) -> None:
-    server = FakeParticipantServer(response)
-    if repetition == "resent":
-        server.failures = [StreamLostError("the peer closed the stream")]
-    server.gate.clear()
+    error = await execute_twice(FakeParticipantServer(response), "undo immediate", repetition)
 
-    async with asyncio.TaskGroup() as group:
-        task = group.create_task(server.execute("undo immediate"))
-        await run_until_idle()
-        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
-        await run_until_idle()
-        server.gate.set()
-
-    error = task.result()
     assert isinstance(error, InDoubtError)
     assert "the hotel is closed" in error.message
 
