@@ -23,7 +23,7 @@ from dockyard.telemetry.tracing import restore_context
 from tests.support.running_service import run_service
 from tests.support.temp_databases import DatabaseFactory
 from tests.support.tracing import in_trace
-from tests.support.waiting import until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 LogLine = dict[str, Any]
 ReadLog = Callable[[], list[LogLine]]
@@ -97,15 +97,21 @@ async def test_a_subscriber_fails_and_becomes_a_dead_letter_in_the_span_of_its_e
 ) -> None:
     service = Service("quay")
     service.publishes(SHIPS)
+    warm_up, has_started = Docked(trace_id=""), asyncio.Event()
+
+    def receive(event: Docked) -> None:
+        if event != warm_up:
+            crash(event)
+        has_started.set()
 
     async def handle(tx: Transaction, event: Docked) -> None:
-        crash(event)
+        receive(event)
 
     async def handle_batch(batch: Sequence[tuple[Transaction, Docked]]) -> None:
-        crash(batch[-1][1])
+        receive(batch[-1][1])
 
     async def deliver(delivery: Delivery, event: Docked) -> None:
-        crash(event)
+        receive(event)
 
     if kind == "single":
         service.subscribe(SHIPS, Docked)(handle)
@@ -118,6 +124,11 @@ async def test_a_subscriber_fails_and_becomes_a_dead_letter_in_the_span_of_its_e
     url = await make_database("quay", seed_sql=["SELECT 1"])
     settings: dict[str, Any] = {"redis_url": clean_redis, "redis_namespace": "test"}
     async with run_service(service, url, background_tasks=True, **settings):
+        # A consumer leaves the events that it finds at startup to jobs, so they would never form a batch.
+        async with service.transaction() as tx:
+            tx.publish(SHIPS, warm_up, key="warm-up")
+        await asyncio.wait_for(has_started.wait(), WAIT_TIMEOUT_SECONDS)
+
         async with service.transaction() as tx:
             for event in events:
                 with in_trace(traceparent(event)):
