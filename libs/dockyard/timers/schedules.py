@@ -25,11 +25,12 @@ ScheduleHandler = Callable[[Transaction, datetime], Awaitable[object]]
 
 # Creates a schedule's job if it has none. If a release has changed the times, it moves a job that is not due yet.
 # `now()` would be too early: while this statement waits for the row, another replica may store a run that is due.
+# A job never moves into the past, because the previous release may have run at that time.
 ENSURE_JOB = text(
     """
     INSERT INTO dockyard.jobs (kind, key, data, scheduled_at, due_at) VALUES (:kind, '', :data, :at, :at)
     ON CONFLICT (kind, key) WHERE due_at IS NOT NULL DO UPDATE SET (data, scheduled_at, due_at) = (:data, :at, :at)
-     WHERE jobs.scheduled_at > clock_timestamp()
+     WHERE jobs.scheduled_at > clock_timestamp() AND excluded.scheduled_at > clock_timestamp()
        AND convert_from(jobs.data, 'UTF8')::jsonb->>'times' <> :times
     """
 )

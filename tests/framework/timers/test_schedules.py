@@ -70,6 +70,18 @@ async def test_only_a_release_with_other_times_moves_the_next_run(url: str) -> N
         await until(lambda: rows(url, f"{SELECT_DUE} WHERE scheduled_at = '2100-07-01 01:00Z'"))
 
 
+async def test_a_release_with_other_times_and_a_late_clock_repeats_no_run(url: str) -> None:
+    async with replica(url):
+        scheduled = await rows(url, SELECT_DUE)
+
+    # For this replica, the next time is one at which the previous release has already run.
+    async with replica(url, "0 3 1 1,7 *", now=datetime(2020, 12, 1, tzinfo=UTC)):
+        await until(lambda: rows(url, "SELECT FROM dockyard.jobs_id_seq WHERE last_value > 1"))
+
+    assert await rows(url, "TABLE sent") == []
+    assert await rows(url, SELECT_DUE) == scheduled
+
+
 async def test_a_release_with_other_times_keeps_a_run_that_became_due_while_it_waited(
     url: str,
 ) -> None:
