@@ -66,7 +66,10 @@ REDIS_TIMEOUT_SECONDS = float(os.getenv("REDIS_TIMEOUT_SECONDS", "0.5"))
 
 # The default pool raises an error if all its connections are in use, so a burst would pass.
 # Without the retry, each connection that Redis has closed would let one request pass.
-pool = BlockingConnectionPool.from_url(REDIS_URL, retry=Retry(NoBackoff(), retries=1))
+# On Python 3.11, the client's own timeout can swallow the cancellation by `asyncio.timeout`.
+pool = BlockingConnectionPool.from_url(
+    REDIS_URL, retry=Retry(NoBackoff(), retries=1), socket_timeout=None
+)
 redis = Redis(connection_pool=pool)
 app = FastAPI()
 

@@ -125,8 +125,7 @@ async def test_requests_pass_while_redis_is_down_or_hangs(system: System, tmp_pa
     config = RedisConfig(
         directory=tmp_path, log=tmp_path / "redis.log", port=free_port(), password="secret"
     )
-    # The client's own timeout is longer than the test waits.
-    system.environ["REDIS_URL"] = f"{config.url}?socket_timeout=3600"
+    system.environ["REDIS_URL"] = config.url
     order = await system.start("order", "rate_limiting:app")
 
     async def is_limited() -> bool:
