@@ -31,6 +31,8 @@ class Charge(BaseModel):
     id: str
 
 
+TIMEOUT_SECONDS = 3
+
 service = Service("tickets")
 payments = service.grpc_client("payments")
 buying = Saga("buy-ticket", input=Purchase)
@@ -42,7 +44,7 @@ async def charge_card(call: ExternalCall, run: SagaRun[Purchase]) -> Charge:
     request = ChargeRequest(card_token=run.input.card_token, amount_cents=PRICE_CENTS)
 
     try:
-        response = await payments().send(stub.Charge, request, timeout_seconds=3)
+        response = await payments().send(stub.Charge, request, timeout_seconds=TIMEOUT_SECONDS)
     except GrpcRefusalError as error:
         if error.code == "grpc-failed-precondition":
             raise RejectedError("the card was declined", code="card-declined") from error
@@ -54,7 +56,8 @@ async def charge_card(call: ExternalCall, run: SagaRun[Purchase]) -> Charge:
 @charge_card.compensate
 async def refund(call: ExternalCall, run: SagaRun[Purchase], charge: Charge) -> None:
     stub = payments().stub(PaymentServiceStub)
-    await payments().send(stub.Refund, RefundRequest(charge_id=charge.id), timeout_seconds=3)
+    request = RefundRequest(charge_id=charge.id)
+    await payments().send(stub.Refund, request, timeout_seconds=TIMEOUT_SECONDS)
 
 
 @buying.pivot

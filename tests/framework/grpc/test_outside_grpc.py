@@ -58,7 +58,7 @@ from tests.support.shop_system import SHOP
 from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import PEER_SECRET
 from tests.support.tracing import in_trace
-from tests.support.waiting import until, work_for
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until, work_for
 
 REFERENCE_PAGE = Path(__file__).parents[3] / "docs/reference/grpc.md"
 UNAVAILABLE = grpc.StatusCode.UNAVAILABLE
@@ -214,7 +214,8 @@ async def test_a_timeout_is_in_doubt_only_if_the_call_has_started(
         outcomes.append((type(error), error.code))
         return bool(bank.calls)
 
-    async with connect(bank.url) as client:
+    # No retry fits, so the error is that of the call that started.
+    async with connect(bank.url, backoff=tenacity.wait_fixed(86_400)) as client:
         await until(has_a_call_arrived)
 
     assert (InDoubtError, "grpc-deadline-exceeded") in outcomes
@@ -357,8 +358,9 @@ def server_credentials(ca: trustme.CA, client_ca: bytes | None = None) -> grpc.S
 
 
 async def test_tls_uses_the_given_credentials_and_names_an_untrusted_certificate(
-    connect: Connect,
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("dockyard.grpc.client.PROBE_TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
     ca, bank = trustme.CA(), Bank()
     credentials = grpc.composite_channel_credentials(
         grpc.ssl_channel_credentials(ca.cert_pem.bytes()),

@@ -251,6 +251,12 @@ async def test_an_external_call_and_its_recovery_fail_in_the_trace_of_the_comman
     async def notify(call: object, request: Docked) -> None:
         crash(request)
 
+    def find_failed_traces() -> set[str | None]:
+        return {line.get("trace_id") for line in read_log() if line["message"] == "job failed"}
+
+    async def have_both_jobs_failed() -> bool:
+        return len(find_failed_traces()) >= 2
+
     events = create_events()
     url = await make_database("quay", seed_sql=["SELECT 1"])
     settings: dict[str, Any] = {"recovery_min_age_seconds": 0.1, "recovery_interval_seconds": 0.1}
@@ -263,8 +269,7 @@ async def test_an_external_call_and_its_recovery_fail_in_the_trace_of_the_comman
                 await running.execute(NOTIFY, event.trace_id, event, trace_context=context)
 
         await asyncio.gather(*map(send, events))
-        await wait_for_lines(read_log, "job failed", 2)
+        await until(have_both_jobs_failed)
 
     assert_in_own_traces(read_log(), events)
-    traces = {line.get("trace_id") for line in read_log() if line["message"] == "job failed"}
-    assert traces == {event.trace_id for event in events}
+    assert find_failed_traces() == {event.trace_id for event in events}

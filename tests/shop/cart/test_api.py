@@ -71,7 +71,10 @@ def test_erasure_deletes_the_cart(customer: Customer) -> None:
     assert get_items(customer) == {}
 
 
-def test_grpc_edits_and_orders_a_cart(customer: Customer, staff: Staff, sku: str) -> None:
+def test_grpc_edits_and_orders_a_cart(
+    system: RunningSystem, customer: Customer, staff: Staff, sku: str
+) -> None:
+    system.wait_until_settled()  # The order service then knows the product.
     edits = cart_pb2.EditCartRequest(
         cart_id="home", edits=[cart_pb2.Edit(device="phone", sku=sku, quantity=1)]
     )

@@ -19,6 +19,7 @@ from tests.shop.support.clients import (
     order_body,
     read_json,
     read_problem,
+    wait_until,
 )
 
 
@@ -144,7 +145,8 @@ def test_product_is_public_and_served_from_a_cache_while_inventory_is_down(
 ) -> None:
     visitor = system.http("order", user=None)
     system.wait_until_settled()
-    assert read_json(visitor.get(f"/v1/products/{sku}"))["available"] == STOCK
+    # If inventory is slow, a response has no figure for the stock yet.
+    wait_until(lambda: read_json(visitor.get(f"/v1/products/{sku}"))["available"] == STOCK)
 
     system.stop("inventory")
 

@@ -12,7 +12,10 @@ from tests.shop.support.clients import ADDRESS, PRICE_MINOR, Customer, order_bod
 WAIT_SECONDS = 20
 
 
-def test_order_is_placed_watched_and_cancelled(customer: Customer, sku: str) -> None:
+def test_order_is_placed_watched_and_cancelled(
+    system: RunningSystem, customer: Customer, sku: str
+) -> None:
+    system.wait_until_settled()  # The order service then knows the product.
     placing = order_pb2.PlaceOrderRequest(
         idempotency_key="place",
         lines=[Line(sku=sku, quantity=2)],

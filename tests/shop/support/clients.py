@@ -126,8 +126,16 @@ class Customer(User):
 
     def wait_for_outcome(self, order_id: str) -> Json:
         """Return an order once it is no longer pending."""
-        wait_until(lambda: self.get_order(order_id)["status"] != "pending")
-        return self.get_order(order_id)
+        order: Json = {}
+
+        # Keep this response, because the next one can come from a read model that lags.
+        def is_decided() -> bool:
+            nonlocal order
+            order = self.get_order(order_id)
+            return bool(order["status"] != "pending")
+
+        wait_until(is_decided)
+        return order
 
     def cancel(self, order_id: str, *, wait: bool = True) -> httpx.Response:
         path = f"/v1/orders/{order_id}/cancel"

@@ -72,7 +72,9 @@ async def test_a_card_is_charged_only_for_a_ticket(
     card_token: str,
     state: str,
     movements: list[str],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr(tickets, "TIMEOUT_SECONDS", WAIT_TIMEOUT_SECONDS)
     url = await make_database("tickets", seed_sql=["SELECT 1"])
     peers = {"payments": payments.address}
     purchase = tickets.Purchase(show=show, card_token=card_token)

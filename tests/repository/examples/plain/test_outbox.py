@@ -100,8 +100,8 @@ async def test_a_kill_of_the_publisher_at_any_commit_gives_one_shipment(
 
     assert order.kills == 4
     assert await shipped(shipping) == ["1", "2", "3", "4", "5"]
-    # The relay that died before its commit has sent one event twice.
-    assert len(await stream.events()) == 6
+    # The relay that died before its commit has sent one event twice. So may one that a request's kill interrupted.
+    assert len(await stream.events()) in (6, 7)
 
 
 async def test_a_kill_of_the_consumer_at_any_commit_gives_one_shipment(

@@ -66,7 +66,7 @@ async def start_behind(system: System, provider: ScriptedProvider) -> tuple[Proc
     payment = await system.start("payment", "idempotency:app")
     payment_url = system.environ["PAYMENT_URL"]
     system.environ["PAYMENT_URL"] = provider.url
-    return await system.start("order", "retry:app"), payment, payment_url
+    return await system.start("order", "patient_retry:app"), payment, payment_url
 
 
 async def test_demonstration(system: System, provider: ScriptedProvider) -> None:
