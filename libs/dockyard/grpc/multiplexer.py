@@ -99,7 +99,6 @@ class GrpcCommandMultiplexer:
 
     def _next_stream(self) -> "_MultiplexedStream":
         now = asyncio.get_running_loop().time()
-        self._retired = [stream for stream in self._retired if not stream.has_ended]
         while self._streams and self._should_retire(self._streams[0], now):
             self._retired.append(self._streams.popleft())
             self._retired[-1].close()
@@ -107,15 +106,20 @@ class GrpcCommandMultiplexer:
         if len(self._streams) < STREAM_POOL_SIZE:
             with suppress_instrumentation():  # The stream outlives the trace of its first command.
                 call = self._open_stream()
-            stream = _MultiplexedStream(call, now + STREAM_LIFETIME_SECONDS)
+            stream = _MultiplexedStream(call, now + STREAM_LIFETIME_SECONDS, self._remove)
             self._streams.appendleft(stream)
         self._streams.rotate(-1)
         return self._streams[-1]
 
     def _should_retire(self, stream: "_MultiplexedStream", now: float) -> bool:
-        if stream.has_ended:
-            return True
         return now >= stream.expires_at and len(self._retired) < MAX_RETIRED_STREAMS
+
+    def _remove(self, stream: "_MultiplexedStream") -> None:
+        """Release a stream that has ended. While one of its calls exists, even a closed channel keeps reconnecting."""
+        if stream in self._retired:
+            self._retired.remove(stream)
+        else:
+            self._streams.remove(stream)
 
 
 def split_by_size(messages: Sequence[Any]) -> Iterator[slice]:
@@ -149,10 +153,12 @@ class _MultiplexedStream:
     It has its own reader and writer tasks, so that a cancelled caller does not close it for the others.
     """
 
-    def __init__(self, call: Any, expires_at: float) -> None:
+    def __init__(
+        self, call: Any, expires_at: float, on_end: Callable[["_MultiplexedStream"], None]
+    ) -> None:
         self._call = call
         self.expires_at = expires_at
-        self.has_ended = False
+        self._on_end = on_end
         self._next_sequence = 1
         self._pending: dict[int, tuple[_PendingBatchResults, int]] = {}
         self._unsent: deque[Any] = deque()
@@ -232,7 +238,7 @@ class _MultiplexedStream:
         except (grpc.aio.UsageError, asyncio.CancelledError):
             pass  # This process closed the channel.
         finally:
-            self.has_ended = True
+            self._on_end(self)
             self.close()
             self._writer.cancel()  # gRPC may never finish a write on a call that has ended.
             for batch, index in self._pending.values():

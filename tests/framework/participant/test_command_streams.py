@@ -1,6 +1,8 @@
 """Tests of commands multiplexed over long-lived gRPC streams: slow commands, timeouts, shutdown and failover."""
 
 import asyncio
+import gc
+import weakref
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from datetime import timedelta
@@ -247,6 +249,27 @@ async def test_a_command_succeeds_after_the_network_reset_the_connection(
             await network.reset()
             assert await execute(participant, "after") == {"text": "after"}
         await network.cut()
+
+
+async def test_a_stream_that_has_ended_is_released(hotels: EchoParticipant) -> None:
+    """A closed channel keeps reconnecting for as long as one of its calls exists."""
+    calls = weakref.WeakSet[Any]()
+
+    def open_stream() -> Any:
+        call = participant_pb2_grpc.ParticipantServiceStub(peer).Execute()
+        calls.add(call)
+        return call
+
+    async def are_released() -> bool:
+        gc.collect()
+        return not calls
+
+    multiplexer = GrpcCommandMultiplexer(open_stream)
+    async with serve_grpc(PARTICIPANT_SERVICE, hotels.add_to) as (_, peer):
+        await send_commands(multiplexer, "a")
+        assert calls
+
+    await until(are_released)
 
 
 async def test_unreachable_participant_is_unavailable() -> None:
