@@ -255,7 +255,7 @@ async def test_a_stream_that_has_ended_is_released(hotels: EchoParticipant) -> N
     """A closed channel keeps reconnecting for as long as one of its calls exists."""
     calls = weakref.WeakSet[Any]()
 
-    def open_stream() -> Any:
+    def open_stream(peer: grpc.aio.Channel) -> Any:
         call = participant_pb2_grpc.ParticipantServiceStub(peer).Execute()
         calls.add(call)
         return call
@@ -264,8 +264,8 @@ async def test_a_stream_that_has_ended_is_released(hotels: EchoParticipant) -> N
         gc.collect()
         return not calls
 
-    multiplexer = GrpcCommandMultiplexer(open_stream)
     async with serve_grpc(PARTICIPANT_SERVICE, hotels.add_to) as (_, peer):
+        multiplexer = GrpcCommandMultiplexer(lambda: open_stream(peer))
         await send_commands(multiplexer, "a")
         assert calls
 
