@@ -1,5 +1,6 @@
 """Tests of the shop under `opentelemetry-instrument`, with the instrumentations that the development tools include."""
 
+import importlib.util
 import os
 import re
 import shlex
@@ -11,7 +12,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from opentelemetry.instrumentation import auto_instrumentation
 
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
@@ -131,9 +131,14 @@ def test_the_compose_file_instruments_every_service() -> None:
 def test_an_order_is_one_trace_in_every_mode_with_the_provider_of_the_launcher(
     start_platform: PlatformFactory,
 ) -> None:
+    # If pytest imported this package, `dockyard up` in other tests would seem to run under the launcher.
+    launcher = importlib.util.find_spec("opentelemetry.instrumentation.auto_instrumentation")
+    assert launcher is not None
+    assert launcher.origin is not None
+
     # This is all that `opentelemetry-instrument` does, and how OpenTelemetry's Kubernetes operator starts a process.
     variables = {
-        "PYTHONPATH": str(Path(auto_instrumentation.__file__).parent),
+        "PYTHONPATH": str(Path(launcher.origin).parent),
         "OTEL_METRICS_EXPORTER": "none",
         "OTEL_LOGS_EXPORTER": "none",
         "OTEL_BSP_SCHEDULE_DELAY": "250",
