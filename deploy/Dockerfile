@@ -1,6 +1,6 @@
 # One image for all services: `docker run IMAGE order` starts a service, and `docker run IMAGE order migrate` migrates its
 # database. The `tools` target adds the CLI and lab/.
-# PYTHON_IMAGE must be a Debian image with Python 3.11 or newer and venv.
+# PYTHON_IMAGE must be a Debian image with Python 3.15 or newer and venv.
 ARG PYTHON_IMAGE=docker.io/library/python:3.15-slim-bookworm
 
 # hadolint ignore=DL3006

@@ -2,14 +2,14 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any, TypeAlias
+from typing import Any
 
 import asyncpg
 
 from dockyard.clock import Clock
 from dockyard.db.postgres import connect
 
-Connection: TypeAlias = "asyncpg.Connection[Any]"
+type Connection = asyncpg.Connection[Any]
 
 # A database counts as quiet after this period without progress. The wait for that ends at the timeout.
 QUIET_PERIOD_SECONDS = 0.3

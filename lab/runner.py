@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import cached_property
 from itertools import count, takewhile
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Final
 
 import uvloop
 
@@ -40,9 +40,6 @@ from lab.load.tokens import sign_tokens
 from shop.coordination_modes import CoordinationMode
 from shop_cli.audit.report import AuditReport, audit_databases
 
-T = TypeVar("T")
-P_co = TypeVar("P_co", bound=PlatformEndpoints, covariant=True)
-
 # Unmeasured load that opens connections, fills pools and prepares statements.
 WARM_UP_SECONDS = 3.0
 SETTLE_TIMEOUT_SECONDS = 60.0
@@ -54,7 +51,7 @@ LOAD_GENERATOR = "load"
 KILL_SCHEDULE = ((0.3, "payment"), (0.6, "order"))
 
 
-class Runner(Generic[P_co]):
+class Runner[P: PlatformEndpoints]:
     """An experiment's access to a running platform, with the tokens of its simulated users.
 
     Attributes:
@@ -63,8 +60,8 @@ class Runner(Generic[P_co]):
         admin_urls: The URL of each process's metrics. Empty for a deployment, whose processes are unknown.
     """
 
-    def __init__(self, platform: P_co) -> None:
-        self.platform = platform
+    def __init__(self, platform: P) -> None:
+        self.platform: Final = platform
         self.clock = SystemClock()
         self.on_progress = print_stderr
         self.tokens = sign_tokens(platform)
@@ -107,7 +104,7 @@ class Runner(Generic[P_co]):
             self.new_key_prefix(), self.tokens.customers, coordination, shares, lines, seed
         )
 
-    def take_for(self, seconds: float, items: Iterator[T]) -> Iterator[T]:
+    def take_for[T](self, seconds: float, items: Iterator[T]) -> Iterator[T]:
         """Return a series of items, such as orders, that ends `seconds` from now."""
         deadline = self.clock.monotonic() + seconds
         return takewhile(lambda _: self.clock.monotonic() < deadline, items)
@@ -178,11 +175,10 @@ class Runner(Generic[P_co]):
 
 
 LocalRunner = Runner[LocalPlatform]
-R = TypeVar("R", bound=LocalRunner)
 
 
 @contextmanager
-def start_runner(
+def start_runner[R: LocalRunner](
     options: PlatformOptions, create: Callable[[LocalPlatform], R], *, keep: bool = False
 ) -> Iterator[R]:
     """Run a seeded temporary platform for the duration of a `with` block.

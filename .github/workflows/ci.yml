@@ -15,7 +15,7 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # The checks of every commit: `make test` on the newest supported Python, and all else on the oldest.
+  # The checks of every commit.
   checks:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -23,14 +23,10 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with:
-          # The last one becomes `python3`.
-          python-version: |
-            3.15
-            3.11
+        with: {python-version-file: .python-version}
       - run: .ci/run
 
-  # The Python of the images, and the other platforms that the pinned requirements cover.
+  # The other platforms that the pinned requirements cover.
   platforms:
     strategy:
       fail-fast: false
@@ -45,7 +41,7 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.15"}
+        with: {python-version-file: .python-version}
       - run: ${{ matrix.command }}
 
   # The README's two deployments, with the official images. A test compares the first script of each job with the README.
@@ -70,7 +66,7 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.15"}
+        with: {python-version-file: .python-version}
       - run: |
           make setup images
           kind create cluster

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: python -m tests.repository.checks.versions "$GITHUB_REF_NAME"
       - run: make wheel docs
       - run: helm package k8s/chart --destination build/chart

@@ -18,6 +18,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       # The stages of CI share the first job.
       - id: list
         shell: bash
@@ -38,9 +40,5 @@ jobs:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with:
-          # The last one becomes `python3`.
-          python-version: |
-            3.15
-            3.11
+        with: {python-version-file: .python-version}
       - run: make setup check-all STAGES="${{ matrix.stages }}"

@@ -8,6 +8,9 @@ from collections.abc import Mapping
 from importlib.metadata import version
 from pathlib import Path
 
+# The tests of this module run without the documentation tools.
+lazy import mermaidx
+
 from docs.builder.dialect import from_github
 
 # Code comes first in the pattern, so that text in code is never taken for a link.
@@ -142,8 +145,6 @@ class PageWriter:
 
     def _draw(self, diagram: str, page: Path) -> str:
         """Draw a Mermaid diagram, and return the Markdown that shows it. Drawing is slow, so the files are cached."""
-        import mermaidx  # noqa: PLC0415  (the tests of this module run without the documentation tools)
-
         digest = hashlib.sha256(f"{version('mermaidx')}{diagram}".encode()).hexdigest()
         cached = self._output.with_name("diagrams") / f"diagram-{digest[:12]}.svg"
         if not cached.exists():

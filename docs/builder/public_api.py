@@ -14,7 +14,17 @@ from itertools import takewhile
 from pathlib import Path
 
 import griffe
-from griffe import Attribute, Class, Expr, ExprCall, ExprKeyword, ExprName, Function, Object
+from griffe import (
+    Attribute,
+    Class,
+    Expr,
+    ExprCall,
+    ExprKeyword,
+    ExprName,
+    Function,
+    Object,
+    TypeAlias,
+)
 
 LIBS = Path(__file__).parents[2] / "libs"
 SNAPSHOT = LIBS / "public-api.txt"
@@ -107,7 +117,7 @@ class PublicApi:
         """Return what a name in a signature refers to, or None if the framework does not define it."""
         try:
             return self._get(name.canonical_path)
-        except (KeyError, griffe.AliasResolutionError):
+        except KeyError, griffe.AliasResolutionError:
             return None
 
     def _find_received(self) -> dict[str, Object]:
@@ -133,6 +143,8 @@ class PublicApi:
                 for parameter in function.parameters:
                     yield from _names(parameter.annotation)
                 yield from _names(function.returns)
+        elif isinstance(item, TypeAlias):
+            yield from _names(item.value)
         elif isinstance(item, Attribute):
             yield from _names(item.value if _is_type(item) else item.annotation)
 
@@ -144,7 +156,9 @@ class PublicApi:
                 for base in item.bases
                 if getattr(base, "canonical_path", base) not in private
             )
-            yield f"class {name}({', '.join(bases)})".removesuffix("()")
+            yield f"class {name}{_format_type_parameters(item)}({', '.join(bases)})".removesuffix(
+                "()"
+            )
             for member_name, member in sorted(self.members(item).items()):
                 yield from (f"    {line}" for line in self._format(member_name, member))
         elif isinstance(item, Function):
@@ -152,7 +166,9 @@ class PublicApi:
             keywords = " ".join([*modifiers, "def"])
             for function in item.overloads or [item]:
                 parameters = ", ".join(self._format_parameters(function))
-                yield f"{keywords} {name}({parameters}) -> {function.returns}"
+                yield f"{keywords} {name}{_format_type_parameters(function)}({parameters}) -> {function.returns}"
+        elif isinstance(item, TypeAlias):
+            yield f"type {name}{_format_type_parameters(item)} = {item.value}"
         elif isinstance(item, Attribute):
             annotation = f": {item.annotation}" if item.annotation else ""
             is_constant = bool(item.labels & {"class-attribute", "module-attribute"})
@@ -198,7 +214,18 @@ def _is_type(item: Object) -> bool:
         and bool(item.parent and item.parent.is_module)
         and not item.name.isupper()
     )
-    return item.is_class or (is_alias and not isinstance(getattr(item, "value", None), ExprCall))
+    is_call = isinstance(getattr(item, "value", None), ExprCall)
+    return item.is_class or item.is_type_alias or (is_alias and not is_call)
+
+
+def _format_type_parameters(item: Object) -> str:
+    parameters = [
+        parameter.name
+        + (f": {parameter.bound}" if parameter.bound else "")
+        + (f" = {parameter.default}" if parameter.default else "")
+        for parameter in item.type_parameters
+    ]
+    return f"[{', '.join(parameters)}]" if parameters else ""
 
 
 def _names(expression: str | Expr | None) -> Iterator[ExprName]:

@@ -38,7 +38,7 @@ STREAM = "events"
 TIMEOUT_SECONDS = 10
 RETRY_MS = 30_000
 
-# `attempt` sets the timeout. On Python 3.11, the client's own timeout can swallow a cancellation.
+# `attempt` sets the timeout.
 redis = Redis.from_url(os.getenv("REDIS_URL", "redis://127.0.0.1"), socket_timeout=None)
 
 outbox = Table(

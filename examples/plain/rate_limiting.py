@@ -66,7 +66,7 @@ REDIS_TIMEOUT_SECONDS = float(os.getenv("REDIS_TIMEOUT_SECONDS", "0.5"))
 
 # The default pool raises an error if all its connections are in use, so a burst would pass.
 # Without the retry, each connection that Redis has closed would let one request pass.
-# On Python 3.11, the client's own timeout can swallow the cancellation by `asyncio.timeout`.
+# `limit_orders` sets one timeout for the connection, the command and the retry.
 pool = BlockingConnectionPool.from_url(
     REDIS_URL, retry=Retry(NoBackoff(), retries=1), socket_timeout=None
 )

@@ -118,7 +118,7 @@ def parse_retry_after(response: httpx.Response) -> float:
 
     try:
         date = parsedate_to_datetime(value).replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0
     return max((date - datetime.now(UTC)).total_seconds(), 0)
 

@@ -39,13 +39,13 @@ class PlatformResourceUsage:
     grpc_calls: int = 0
     loopback_bytes: int = 0
 
-    def __add__(self, other: "PlatformResourceUsage") -> "PlatformResourceUsage":
+    def __add__(self, other: PlatformResourceUsage) -> PlatformResourceUsage:
         return self._combine(other, 1)
 
-    def __sub__(self, earlier: "PlatformResourceUsage") -> "PlatformResourceUsage":
+    def __sub__(self, earlier: PlatformResourceUsage) -> PlatformResourceUsage:
         return self._combine(earlier, -1)
 
-    def _combine(self, other: "PlatformResourceUsage", sign: int) -> "PlatformResourceUsage":
+    def _combine(self, other: PlatformResourceUsage, sign: int) -> PlatformResourceUsage:
         processes = dict.fromkeys([*self.cpu_seconds, *other.cpu_seconds])
         cpu_seconds = {
             name: self.cpu_seconds.get(name, 0.0) + sign * other.cpu_seconds.get(name, 0.0)

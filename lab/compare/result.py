@@ -1,6 +1,5 @@
 """The result types of `dockyard compare --json`. Within one `schema` version, fields are only ever added."""
 
-import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -157,8 +156,4 @@ def encode_schema() -> bytes:
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         **msgspec.json.schema(ComparisonResult),
     }
-    # The descriptions are docstrings, which keep their indentation before Python 3.13.
-    for definition in schema["$defs"].values():
-        if "description" in definition:
-            definition["description"] = inspect.cleandoc(definition["description"])
     return msgspec.json.format(msgspec.json.encode(schema), indent=2) + b"\n"

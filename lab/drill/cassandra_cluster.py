@@ -15,6 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+# Only the Cassandra drills need the driver.
+lazy from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
+lazy from cassandra.policies import WhiteListRoundRobinPolicy
+
 from dockyard.clock import SystemClock
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.child_process import ChildProcessSpec, start_child
@@ -101,7 +105,7 @@ class CassandraNode:
     def log(self) -> Path:
         return self.directory / "output.log"
 
-    def read_gossip(self, other: "CassandraNode") -> str:
+    def read_gossip(self, other: CassandraNode) -> str:
         """Return this node's latest log line that marks another node as UP or DOWN, or an empty string."""
         pattern = rf"Gossiper: InetAddress /{re.escape(other.broadcast_address)}:\d+ is now \w+"
         lines: list[str] = re.findall(pattern, self.log.read_text())
@@ -130,10 +134,6 @@ class CassandraNode:
 
     async def query(self, cql: str, *, own_data: bool = False) -> list[Any]:
         """Run a statement on this node. With `own_data`, it neither reads from other nodes nor repairs them."""
-        # Imported late, because only the Cassandra drills need the driver.
-        from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile  # noqa: PLC0415
-        from cassandra.policies import WhiteListRoundRobinPolicy  # noqa: PLC0415
-
         profile = ExecutionProfile(
             WhiteListRoundRobinPolicy([self.address]), request_timeout=WAIT_TIMEOUT_SECONDS
         )

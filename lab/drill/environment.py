@@ -2,13 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import chain, cycle
-from typing import TypeVar
 
 from dockyard_cli.local.platform import LocalPlatform
 from lab.load.open_loop import ClientRetryProfile, OpenLoopLoadGenerator
 from lab.runner import WARM_UP_SECONDS, Runner
-
-T = TypeVar("T")
 
 # Enough clients to saturate the platform. More would only increase latency.
 FULL_LOAD_CONCURRENCY = 64
@@ -49,7 +46,7 @@ class DrillEnvironment(Runner[LocalPlatform]):
         self.on_progress(f"capacity: {capacity:.0f} orders/s")
         return capacity
 
-    def repeat_for(self, seconds: float, faults: Sequence[T]) -> Iterator[T]:
+    def repeat_for[T](self, seconds: float, faults: Sequence[T]) -> Iterator[T]:
         """Return every fault, or its target, once, and then all of them in turn until `seconds` from now."""
         return chain(faults, self.take_for(seconds, cycle(faults)))
 

@@ -177,7 +177,7 @@ async def place_over_http(
 async def _send_order(connection: HttpConnection, request: bytes) -> OrderResponseBody | None:
     try:
         response = await connection.send(request, PREFER_WAIT_SECONDS + 5)
-    except (UnavailableError, InDoubtError):
+    except UnavailableError, InDoubtError:
         return None
 
     parsed = _parse_body(response)

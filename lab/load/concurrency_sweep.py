@@ -6,7 +6,7 @@ Interleaving spreads background load on the machine over all levels.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from statistics import median
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from lab.load.benchmark import Benchmark, BenchmarkMetrics
 from lab.load.database_usage import CommitAndStatementCounts
@@ -14,8 +14,6 @@ from lab.load.machine import describe_machine
 from lab.load.order_generator import OrderSize
 from lab.load.sql_baseline import BaselineResult
 from lab.runner import POSTGRES
-
-T = TypeVar("T")
 
 # The number of concurrent clients and the order size at each level.
 LOAD_LEVELS = ((1, OrderSize.ONE), (16, OrderSize.ONE), (64, OrderSize.ONE), (64, OrderSize.TPCC))
@@ -125,7 +123,8 @@ def summarise_level(
     baselines: Sequence[BaselineResult],
 ) -> SweepLevelResult:
     """Combine the benchmark rounds of one concurrency level into medians and a total of failed orders."""
-    medians = recursive_median(rounds).to_dict() | {"failed": sum(item.failed for item in rounds)}
+    medians = recursive_median(rounds).to_dict()
+    medians["failed"] = sum(item.failed for item in rounds)
     return SweepLevelResult(
         **medians,
         concurrency=concurrency,
@@ -135,7 +134,7 @@ def summarise_level(
     )
 
 
-def recursive_median(values: Sequence[T]) -> T:
+def recursive_median[T](values: Sequence[T]) -> T:
     """Return the median of numbers, or the median of each key or field of mappings and dataclasses.
 
     A key that is missing from a mapping counts as 0.

@@ -34,15 +34,15 @@ class CommitAndStatementCounts:
     commits: float = 0.0
     statements: float = 0.0
 
-    def __add__(self, other: "CommitAndStatementCounts") -> "CommitAndStatementCounts":
+    def __add__(self, other: CommitAndStatementCounts) -> CommitAndStatementCounts:
         return CommitAndStatementCounts(
             round(self.commits + other.commits, 2),
             round(self.statements + other.statements, 2),
         )
 
     def rate_since(
-        self, earlier: "CommitAndStatementCounts", divisor: float
-    ) -> "CommitAndStatementCounts":
+        self, earlier: CommitAndStatementCounts, divisor: float
+    ) -> CommitAndStatementCounts:
         """Return the database usage since an earlier reading, divided by a number of orders or seconds."""
         return CommitAndStatementCounts(
             round((self.commits - earlier.commits) / divisor, 2),

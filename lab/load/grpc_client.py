@@ -34,7 +34,7 @@ RETRYABLE_ERRORS = (UnavailableError, OverloadedError, InDoubtError, RequestInPr
 
 
 async def place_over_grpc(
-    stub: "order_pb2_grpc.OrderServiceAsyncStub", order: GeneratedOrder, clock: Clock
+    stub: order_pb2_grpc.OrderServiceAsyncStub, order: GeneratedOrder, clock: Clock
 ) -> FinishedOrderResult:
     """Place an order over gRPC and wait for its final status.
 

@@ -70,7 +70,7 @@ class RequestSample(msgspec.Struct, frozen=True, gc=False):
             and self.latency_seconds <= MAX_SERVED_LATENCY_SECONDS
         )
 
-    def shift(self, seconds: float) -> "RequestSample":
+    def shift(self, seconds: float) -> RequestSample:
         """Return a copy of a load test sample that arrives `seconds` later, to append one load phase to another."""
         return replace(self, offset_seconds=self.offset_seconds + seconds)
 
@@ -150,7 +150,7 @@ class OpenLoopLoadGenerator:
         request = encode_order(connection.host, order, timeout_seconds, traced=self._traced)
         try:
             response = await connection.send(request, timeout_seconds + RESPONSE_GRACE_SECONDS)
-        except (UnavailableError, InDoubtError):
+        except UnavailableError, InDoubtError:
             return RequestOutcome.FAILED
         finally:
             self._idle_connections.append(connection)

@@ -139,7 +139,7 @@ async def temporary_schema(url: str, schema: str, ddl: str) -> AsyncIterator[Non
             await connection.execute(f"DROP SCHEMA {schema} CASCADE")
 
 
-async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":
+async def open_pool(url: str, schema: str) -> asyncpg.Pool[asyncpg.Record]:
     """Open a connection pool whose search path is `schema`."""
 
     async def skip_reset(_: object) -> None:

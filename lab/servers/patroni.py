@@ -74,7 +74,7 @@ class HighAvailability:
     nodes: tuple[ClusterNodePorts, ...] = ()
     proxies: tuple[ClusterNodePorts, ...] = ()
 
-    def with_free_ports(self) -> "HighAvailability":
+    def with_free_ports(self) -> HighAvailability:
         """Return a copy whose nodes have ports that are free at the moment."""
         nodes = (
             ClusterNodePorts(free_port(), free_port(), free_port(), free_port())
@@ -384,5 +384,5 @@ async def _get(port: int, path: str) -> dict[str, Any]:
         try:
             response = await client.get(f"http://{HOST}:{port}{path}")
             return dict(response.json())
-        except (httpx.HTTPError, ValueError):
+        except httpx.HTTPError, ValueError:
             return {}

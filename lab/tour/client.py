@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import httpx
 
@@ -17,9 +17,6 @@ from dockyard.errors import ConflictError, UnavailableError
 from dockyard_cli import PlatformEndpoints, RetryingHttpClient, open_client
 from dockyard_cli.local.platform import LocalPlatform
 from shop.scopes import STAFF
-
-T = TypeVar("T")
-P = TypeVar("P", bound=PlatformEndpoints)
 
 EXPERIMENT_TIMEOUT_SECONDS = 120.0
 # A fault ends by itself after this long, in case its experiment is killed.
@@ -39,7 +36,7 @@ COUNT_UNFINISHED = (
 
 
 @dataclass(frozen=True, slots=True)
-class ShopClient(Generic[P]):
+class ShopClient[P: PlatformEndpoints]:
     """One experiment's client for a platform. `api` has every scope, and its deadline bounds all waits.
 
     Attributes:
@@ -155,7 +152,7 @@ class ShopClient(Generic[P]):
         finally:
             await connection.close()
 
-    async def wait(
+    async def wait[T](
         self, goal: str, read: Callable[[], Awaitable[T]], is_reached: Callable[[T], object] = bool
     ) -> T:
         """Poll `read` until its result satisfies `is_reached`, and return that result."""
@@ -214,7 +211,9 @@ class ShopClient(Generic[P]):
 
 
 @asynccontextmanager
-async def open_shop(platform: P, *, is_control: bool = False) -> AsyncIterator[ShopClient[P]]:
+async def open_shop[P: PlatformEndpoints](
+    platform: P, *, is_control: bool = False
+) -> AsyncIterator[ShopClient[P]]:
     """Open a client for a platform. Raises `HostEnvironmentError` unless it has a development key."""
     clock = SystemClock()
     headers = _authorise(platform, "tour", STAFF, OPERATOR)

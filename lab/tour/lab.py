@@ -4,7 +4,7 @@ import signal
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 import uvloop
 
@@ -18,8 +18,6 @@ from lab.tour.audience import Audience
 from lab.tour.client import EXPERIMENT_TIMEOUT_SECONDS, ShopClient, open_shop
 from shop.service_names import CHECKOUT_SERVICES
 from shop_cli import sample_data
-
-T = TypeVar("T")
 
 # The shortest form of a drill, which still injects each of its faults.
 DRILL_SECONDS = 5.0
@@ -91,9 +89,11 @@ class Lab:
         return self.once(_run_drill, name)
 
     @overload
-    def run(self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Hashable) -> T: ...
+    def run[T](
+        self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Hashable
+    ) -> T: ...
     @overload
-    def run(
+    def run[T](
         self, function: Callable[..., Coroutine[Any, Any, T] | T], *arguments: Hashable
     ) -> T: ...
     def run(self, function: Callable[..., Any], *arguments: Hashable) -> Any:
@@ -102,9 +102,11 @@ class Lab:
         return uvloop.run(result) if isinstance(result, Coroutine) else result
 
     @overload
-    def once(self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Hashable) -> T: ...
+    def once[T](
+        self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Hashable
+    ) -> T: ...
     @overload
-    def once(self, function: Callable[..., T], *arguments: Hashable) -> T: ...
+    def once[T](self, function: Callable[..., T], *arguments: Hashable) -> T: ...
     def once(self, function: Callable[..., Any], *arguments: Hashable) -> Any:
         """Run a function like `run`, or repeat the result or the error of an earlier call."""
         key = (function, arguments, self.is_control)

@@ -36,11 +36,9 @@ import math
 from collections.abc import Mapping
 from datetime import timedelta
 from types import MappingProxyType
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 _NO_DETAILS: Mapping[str, str] = MappingProxyType({})
-
-E = TypeVar("E", bound=BaseException)
 
 
 class DockyardError(Exception):
@@ -377,7 +375,9 @@ def check_timeout(seconds: float | None) -> None:
         )
 
 
-def find_error(error: BaseException, error_types: tuple[type[E], ...]) -> E | None:
+def find_error[E: BaseException](
+    error: BaseException, error_types: tuple[type[E], ...]
+) -> E | None:
     """Return `error` or its first nested exception that is one of `error_types`, or None if none matches."""
     return next((item for item in list_errors(error) if isinstance(item, error_types)), None)
 

@@ -7,7 +7,7 @@ from dataclasses import is_dataclass
 from datetime import datetime
 from functools import cache, cached_property
 from types import NoneType
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 import pydantic
@@ -17,8 +17,6 @@ from google.protobuf.message import DecodeError, Message
 from dockyard.errors import InvalidRequestError, PayloadTooLargeError, UnknownContractError
 from dockyard.payload_types import check_payload_type, field_values, is_model, is_pydantic
 from dockyard.personal_data import find_marks
-
-T = TypeVar("T")
 
 # The limit for one encoded request, result or event. Unrelated payloads share messages, batches and transactions.
 MAX_PAYLOAD_BYTES = 256 * 1024
@@ -40,7 +38,7 @@ PLAIN_TYPES = {str, int, bool, float, NoneType}
 FREE_FORM_MESSAGES = {f"google.protobuf.{name}" for name in ("Any", "Struct", "Value", "ListValue")}
 
 
-class Codec(Generic[T]):
+class Codec[T]:
     """A converter between values of one type and their bytes or JSON forms.
 
     Protobuf messages use their binary encoding, and all other types use JSON. JSON is decoded again as soon as it is

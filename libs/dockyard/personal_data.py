@@ -1,5 +1,6 @@
 """Marks on the fields that hold personal data, and finding and clearing those fields in a payload. See ADR 29."""
 
+from annotationlib import ForwardRef
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -236,7 +237,7 @@ def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
     found = []
 
     for name, hint in hints.items():
-        _, metadata, is_optional = _unwrap(hint)
+        field_type, metadata, is_optional = _unwrap(hint)
         mark = _get_mark(metadata)
         if not mark:
             inner = _prefix(keys.get(name, name), find_marks(hint, (*outer, model)))
@@ -249,7 +250,8 @@ def _find_in_fields(model: type, outer: tuple[Any, ...]) -> list[MarkedField]:
             raise TypeError(
                 f"the mark of {model.__name__}.{name} needs parentheses: write `Personal()`"
             )
-        if not is_optional:
+        # A type that names a later class is checked once that class exists.
+        if not is_optional and not isinstance(field_type, ForwardRef):
             raise TypeError(
                 f"{model.__name__}.{name} is None after an erasure: annotate it as `Annotated[T | None, Personal(...)]`"
             )

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self, TypeVar
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 from pydantic.fields import FieldInfo
@@ -29,8 +29,6 @@ DATABASE_URL_PATTERN = r"^postgres(ql|ql\+asyncpg)?://"
 # Only public-key algorithms: with a symmetric one, the issuer's public key could be used to sign tokens.
 _ALGORITHM = r"([RPE]S(256|384|512)|EdDSA|Ed25519)"
 _PEER_SECRET = r"[A-Za-z0-9_+/=-]{32,256}"
-
-S = TypeVar("S", bound="Settings")
 
 
 class InvalidSettingsError(Exception):
@@ -541,7 +539,7 @@ def split_list(setting: str) -> list[str]:
     return setting.replace(",", " ").split()
 
 
-def load_settings(cls: type[S], values: Mapping[str, Any] | None = None) -> S:
+def load_settings[S: Settings](cls: type[S], values: Mapping[str, Any] | None = None) -> S:
     """Read and validate a settings class from `values` and, for the other fields, from environment variables.
 
     Raises:

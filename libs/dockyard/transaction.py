@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial, wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from opentelemetry.context import Context, get_current
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -26,11 +26,6 @@ from dockyard.telemetry.tracing import (
     use_context,
 )
 from dockyard.timers.scheduler import Scheduler, TimerCommand
-
-A = TypeVar("A", bound=Aggregate)
-ItemT = TypeVar("ItemT")
-MethodT = TypeVar("MethodT", bound=Callable[..., Coroutine[Any, Any, Any]])
-RequestT = TypeVar("RequestT")
 
 
 class Transaction:
@@ -139,7 +134,7 @@ class Transaction:
         publisher = self.unit.context.get(Publisher)
         publisher.add(self.unit, topic, event, key, self.traceparent, lazy=lazy)
 
-    def schedule(
+    def schedule[RequestT](
         self,
         command: TimerCommand[RequestT],
         request: RequestT,
@@ -188,7 +183,7 @@ class Transaction:
         """
         tracking.add(self, aggregate)
 
-    async def load(
+    async def load[A: Aggregate](
         self, cls: type[A], aggregate_id: str, *, expected_version: int | None = None
     ) -> A:
         """Return an event-sourced aggregate. The events that it then records are stored by this transaction.
@@ -208,7 +203,7 @@ class Transaction:
         """
         return await tracking.load(self, cls, aggregate_id, expected_version)
 
-    def defer(
+    def defer[ItemT](
         self, writer: Callable[[Connection, list[ItemT]], Awaitable[None]], item: ItemT
     ) -> None:
         """Buffer a write, so that one statement serves all invocations of a group. See `group_commit`.
@@ -243,7 +238,7 @@ class Transaction:
         start()
 
 
-def must_be_awaited(method: MethodT) -> MethodT:
+def must_be_awaited[MethodT: Callable[..., Coroutine[Any, Any, Any]]](method: MethodT) -> MethodT:
     """Decorate `async def method(self, tx, ...)`, so that `tx` raises `TypeError` if it is not awaited."""
 
     @wraps(method)

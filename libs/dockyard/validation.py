@@ -56,7 +56,7 @@ class StringConstraint:
         object.__setattr__(self, "_regex", re.compile(self.pattern))
 
     @property
-    def optional(self) -> "StringConstraint":
+    def optional(self) -> StringConstraint:
         """The same constraint for a field that may be empty, which means that it is not set, as in gRPC."""
         return replace(self, allows_empty=True)
 

@@ -156,9 +156,9 @@ def parse_object(text: str, name: str) -> dict[str, Any]:
 
 def list_changes(versions: Sequence[Mapping[str, Any]]) -> list[list[str]]:
     """Return, for each version of an aggregate, the names of the attributes that differ from the previous version."""
-    states = [version["state"] for version in versions]
+    states: list[Mapping[str, Any]] = [{}, *(version["state"] for version in versions)]
     changes = []
-    for before, state in pairwise([{}, *states]):
+    for before, state in pairwise(states):
         changed = [name for name in state if name not in before or before[name] != state[name]]
         changes.append([name for name in changed if name != "version"])
     return changes

@@ -273,7 +273,7 @@ def parse_api_error(response: httpx.Response) -> ApiResponseError:
             details={**problem.get("details", {}), **status},
             retry_after_seconds=float(retry_after) if retry_after.isdecimal() else None,
         )
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return ApiResponseError(
             f"{response.url} returned an error without details", code="http-error", details=status
         )

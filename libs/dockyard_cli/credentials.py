@@ -80,7 +80,7 @@ def load_issuer(private_key: str) -> DevelopmentIssuer:
     """
     try:
         return DevelopmentIssuer(private_key)
-    except (ValueError, JoseError):
+    except ValueError, JoseError:
         raise HostEnvironmentError(
             "`development_key` in the state or target file is not an elliptic-curve key: restore it, or remove it"
         ) from None
@@ -114,7 +114,7 @@ def os_user_name() -> str:
     """Return the login name of this process's user, or `uid-N` if it has none, as is common in a container."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return f"uid-{os.getuid()}"
 
 

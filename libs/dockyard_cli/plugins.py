@@ -24,7 +24,7 @@ class CliCommand:
     name: str
     module: str
     summary: str
-    subcommands: Sequence["CliCommand"] = ()
+    subcommands: Sequence[CliCommand] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,10 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 import dockyard
 
+# Redis's client would take a third of the import time of `dockyard up`.
+lazy from dockyard.messaging import redis_streams as keys
+lazy from dockyard.resilience.rate_limiter import KEY_PREFIX
+
 CONNECTION_COMMANDS = "+ping +select +client|setname"
 RATE_LIMIT_COMMANDS = "+evalsha +script|load +time +get +set"
 MESSAGING_COMMANDS = (
@@ -51,11 +55,8 @@ def user_name(namespace: str, service: str) -> str:
     return f"{namespace}-{service}"
 
 
-def service_rules(namespace: str, service: "dockyard.Service[Any]") -> str:
+def service_rules(namespace: str, service: dockyard.Service[Any]) -> str:
     """Return the ACL rules with which a service writes only its own keys, and reads only what its topics need."""
-    # Imported lazily, because they would take a third of the import time of `dockyard up`.
-    from dockyard.resilience.rate_limiter import KEY_PREFIX  # noqa: PLC0415
-
     rules = [
         CONNECTION_COMMANDS,
         RATE_LIMIT_COMMANDS,
@@ -71,10 +72,8 @@ def namespace_rules(namespace: str) -> str:
     return f"{CONNECTION_COMMANDS} {RATE_LIMIT_COMMANDS} {MESSAGING_COMMANDS} ~{namespace}:*"
 
 
-def _messaging_keys(namespace: str, service: "dockyard.Service[Any]") -> Iterator[str]:
+def _messaging_keys(namespace: str, service: dockyard.Service[Any]) -> Iterator[str]:
     """Yield the key patterns of a service's topics. `~` allows reading and writing, and `%R~` only reading."""
-    from dockyard.messaging import redis_streams as keys  # noqa: PLC0415
-
     stream_prefixes = keys.STREAM_PREFIX.format(namespace), keys.METADATA_PREFIX.format(namespace)
     group_prefix = keys.GROUP_PREFIX.format(namespace)
     name = service.name

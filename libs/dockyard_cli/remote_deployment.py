@@ -11,7 +11,7 @@ The optional field `development_key` is the private key with which the CLI signs
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -20,8 +20,6 @@ from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_host_port, is_parsea
 from dockyard_cli.credentials import TokenSource, with_admin_scheme
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.system import System
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +36,7 @@ class ServiceAddress:
         return f"{self.host}:{self.grpc_port}"
 
 
-class ServiceAddressMap(dict[str, T]):
+class ServiceAddressMap[T](dict[str, T]):
     """A dictionary of a deployment's service addresses that raises `HostEnvironmentError` for a missing service."""
 
     def __missing__(self, service: str) -> T:
@@ -113,7 +111,7 @@ class RemoteDeployment(TokenSource):
         return AdminUrlMap(urls)
 
     @classmethod
-    def from_file(cls, path: Path) -> "RemoteDeployment":
+    def from_file(cls, path: Path) -> RemoteDeployment:
         """Load a deployment's service addresses and database URLs from a JSON file.
 
         Raises:

@@ -11,7 +11,7 @@ from importlib import import_module
 from itertools import count
 from pathlib import Path
 from types import ModuleType
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -21,7 +21,8 @@ from dockyard.errors import InvalidRequestError
 from dockyard.process.service_module import find_service_module
 from dockyard_cli.plugins import Plugin
 
-T = TypeVar("T")
+# SQLAlchemy is slow to import.
+lazy from dockyard.audit.findings import Invariant
 
 HOST = "127.0.0.1"
 """The address on which a local platform listens."""
@@ -184,7 +185,7 @@ class ServiceSpec:
         value = self.environ.get(self.env_prefix + setting.upper(), "")
         return float(value) if re.fullmatch(r"\d+(\.\d*)?", value) else default
 
-    def with_port_offset(self, offset: int) -> "ServiceSpec":
+    def with_port_offset(self, offset: int) -> ServiceSpec:
         """Return a copy with `offset` added to every enabled port, except an application's own."""
         return replace(
             self,
@@ -246,7 +247,7 @@ class System:
     deploy: DeployOptions = field(default_factory=DeployOptions)
 
     @classmethod
-    def find(cls, directory: Path | None = None) -> "System":
+    def find(cls, directory: Path | None = None) -> System:
         """Load the `dockyard.toml` in `directory` or the nearest directory above it.
 
         Args:
@@ -259,7 +260,7 @@ class System:
         return cls.load(require_file(directory))
 
     @classmethod
-    def load(cls, path: Path) -> "System":
+    def load(cls, path: Path) -> System:
         """Load a system's description from the file at `path`.
 
         Raises:
@@ -354,7 +355,7 @@ class System:
                 "create it, or correct its name or `sources`"
             ) from None
 
-    def import_service(self, name: str) -> "dockyard.Service[Any]":
+    def import_service(self, name: str) -> dockyard.Service[Any]:
         """Import one of the system's services.
 
         Raises:
@@ -397,14 +398,12 @@ class System:
             )
         return plugin
 
-    def load_invariants(self) -> "Sequence[dockyard.audit.findings.Invariant]":
+    def load_invariants(self) -> Sequence[dockyard.audit.findings.Invariant]:
         """Import the system's invariants, not including the built-in ones.
 
         Raises:
             SystemFileError: If the module is missing or declares no invariant.
         """
-        from dockyard.audit.findings import Invariant  # noqa: PLC0415  (loads SQLAlchemy)
-
         if not self.invariants:
             return []
 
@@ -473,7 +472,7 @@ class _SystemTable(msgspec.Struct):
     services: dict[str, dict[str, Any]] = {}
 
 
-def _convert(values: Mapping[str, Any], table: type[T], where: str) -> T:
+def _convert[T](values: Mapping[str, Any], table: type[T], where: str) -> T:
     """Validate one table of the file, and raise `ValueError` for an unknown key or a value of the wrong type."""
     if unknown := values.keys() - table.__annotations__.keys():
         raise ValueError(

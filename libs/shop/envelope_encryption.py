@@ -108,7 +108,7 @@ class EnvelopeDecryptor:
             return cipher.decrypt(nonce, encrypted, associated_data.encode()).decode()
         except KeyError:
             raise DecryptionError("the private key for this ciphertext is not configured") from None
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise DecryptionError(
                 "the ciphertext is invalid or the associated data does not match"
             ) from None

@@ -40,7 +40,7 @@ class Money(msgspec.Struct, frozen=True, order=True):
             )
 
     @classmethod
-    def parse(cls, amount: str, currency: str) -> "Money":
+    def parse(cls, amount: str, currency: str) -> Money:
         """Parse a decimal amount in major units, such as ``"19.99"``, into `Money` without rounding.
 
         Raises:

@@ -85,7 +85,7 @@ class Cart(Struct, frozen=True):
         """The edits that have arrived before an edit that their device had seen."""
         return [edit for edit in self.edits if not edit.is_in(self.version)]
 
-    def merge(self, other: "Cart") -> "Cart":
+    def merge(self, other: Cart) -> Cart:
         """Return the cart that has received the edits of both. This is commutative, associative and idempotent."""
         kept = sorted([*self._not_dropped_by(other), *other._not_dropped_by(self)], key=_sort_key)
         edits_by_dot = {edit.dot: edit for edit in kept}
@@ -104,7 +104,7 @@ class Cart(Struct, frozen=True):
         )
         return cart._with_confirmations([*self._confirmations(), *other._confirmations()])
 
-    def apply(self, edits: Sequence[Edit]) -> "Cart":
+    def apply(self, edits: Sequence[Edit]) -> Cart:
         """Return the cart with a client's edits, which may be duplicates or arrive in any order.
 
         Raises:
@@ -130,24 +130,24 @@ class Cart(Struct, frozen=True):
                 )
         return cart
 
-    def overwrite(self, edits: Sequence[Edit]) -> "Cart":
+    def overwrite(self, edits: Sequence[Edit]) -> Cart:
         """Apply edits with last write wins, for comparison: the last one discards all that its device has not seen."""
         cart = self.apply(edits)
         last = edits[-1]
         kept = tuple(edit for edit in cart.edits if edit == last or edit.is_in(last.seen))
         return replace(cart, edits=kept)
 
-    def summarise(self) -> "Cart":
+    def summarise(self) -> Cart:
         """Return the fields that an expired cart keeps. With the version, its devices can continue to edit."""
         return Cart(self.version, order_id=self.order_id)
 
-    def expire(self) -> "Cart":
+    def expire(self) -> Cart:
         """Return the cart without its items. Its version changes, so a device must read it before a checkout."""
         counter = self.version.get(EXPIRY_DEVICE, 0) + 1
         version = _maximum([*self.version.items(), (EXPIRY_DEVICE, counter)])
         return replace(self.summarise(), version=version)
 
-    def confirm(self, seen: VersionVector) -> "Cart":
+    def confirm(self, seen: VersionVector) -> Cart:
         """Return the cart with `confirmed_items` for the version `seen`. A retry keeps them, whatever was edited since.
 
         Raises:
@@ -178,7 +178,7 @@ class Cart(Struct, frozen=True):
     def _confirmations(self) -> tuple[Confirmation, ...]:
         return *self.earlier_confirmations, self.confirmation
 
-    def _with_confirmations(self, confirmations: Iterable[Confirmation]) -> "Cart":
+    def _with_confirmations(self, confirmations: Iterable[Confirmation]) -> Cart:
         earlier = sorted(set(confirmations) - {Confirmation()})
         latest = earlier.pop() if earlier else Confirmation()
         return replace(
@@ -210,7 +210,7 @@ class Cart(Struct, frozen=True):
                 f"the cart has more than {MAX_ITEMS} products; remove some", code="cart-too-large"
             )
 
-    def _not_dropped_by(self, other: "Cart") -> list[Edit]:
+    def _not_dropped_by(self, other: Cart) -> list[Edit]:
         """Return this cart's edits, except those that the other cart has received and no longer needs."""
         kept_by_other = {edit.dot for edit in other.edits}
         return [

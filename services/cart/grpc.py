@@ -1,6 +1,6 @@
 """The gRPC API of the cart service, with the same operations as its REST API."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
@@ -15,8 +15,6 @@ from dockyard.auth import allow_users, current_caller
 from shop.cart.v1 import cart_pb2 as pb
 from shop.cart.v1.cart_pb2_grpc import CartServiceServicer
 from shop.fields import ID, invalid_field_error
-
-BodyT = TypeVar("BodyT", bound=BaseModel)
 
 LEVELS = {
     pb.CONSISTENCY_UNSPECIFIED: None,
@@ -60,7 +58,7 @@ def _get_level(request: pb.GetCartRequest | pb.EditCartRequest) -> Consistency |
     return LEVELS[request.consistency]
 
 
-def _to_body(body_type: type[BodyT], request: Message) -> BodyT:
+def _to_body[BodyT: BaseModel](body_type: type[BodyT], request: Message) -> BodyT:
     """Convert a request to the REST API's body, so that both APIs have the same limits."""
     fields = MessageToDict(
         request, always_print_fields_with_no_presence=True, preserving_proto_field_name=True

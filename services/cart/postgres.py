@@ -71,7 +71,7 @@ class PostgresCartStore:
         await tx.session.execute(delete(CartRow).where(CartRow.customer_id == customer_id))
 
 
-async def purge_carts() -> AsyncGenerator[int, None]:
+async def purge_carts() -> AsyncGenerator[int]:
     """Expire abandoned carts and delete old summaries, in batches. Yield the size of each batch."""
     retention = timedelta(days=service.settings.cart_retention_days)
 

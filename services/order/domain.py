@@ -237,8 +237,8 @@ class Order(Aggregate, events=get_args(OrderEvent), snapshot_every=4):
 
     @classmethod
     def place(
-        cls, order_id: str, request: "OrderRequest", prices: Mapping[str, Money], at: datetime
-    ) -> "Order":
+        cls, order_id: str, request: OrderRequest, prices: Mapping[str, Money], at: datetime
+    ) -> Order:
         """Create an order at the given prices by SKU. It is rejected at once if it cannot be priced."""
         lines = tuple(
             PricedLine(line.sku, line.quantity, prices.get(line.sku)) for line in request.lines

@@ -306,7 +306,7 @@ class PaymentProvider:
         try:
             url = self._charges_url.copy_set_param("reference", payment.payment_id)
             reply = await self._send(payment, "GET", url)
-        except (UnavailableError, InDoubtError):
+        except UnavailableError, InDoubtError:
             raise error from None
 
         if reply.response.status_code not in SUCCESS_STATUSES or reply.body.charges is None:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from datetime import date, timedelta
 from enum import StrEnum
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dockyard import ConflictError, RejectedError
 from shop.fields import ADDRESS_FIELDS, ID, TEXT, ZONE, invalid_field_error
@@ -34,9 +34,6 @@ class Slot(Protocol):
     ship_date: date
     booked: int
     capacity: int
-
-
-SlotT = TypeVar("SlotT", bound=Slot)
 
 
 def check_booking(address: Mapping[str, str], parcels: int) -> None:
@@ -78,7 +75,7 @@ def has_room(slot: Slot, parcels: int) -> bool:
     return slot.booked + parcels <= slot.capacity
 
 
-def choose_slot(zone: str, parcels: int, slots: Sequence[SlotT]) -> SlotT:
+def choose_slot[SlotT: Slot](zone: str, parcels: int, slots: Sequence[SlotT]) -> SlotT:
     """Choose among a zone's slots: the earliest day with room for all parcels, then the lowest carrier id.
 
     Raises:

@@ -18,7 +18,7 @@ class Carrier(Base):
 
     carrier_id: Mapped[str] = mapped_column(primary_key=True)
     name: Mapped[str]
-    zones: Mapped[list["CarrierZone"]] = relationship(order_by="CarrierZone.zone", lazy="selectin")
+    zones: Mapped[list[CarrierZone]] = relationship(order_by="CarrierZone.zone", lazy="selectin")
 
 
 class CarrierZone(Base):

@@ -19,7 +19,7 @@ def clean_environ(**variables: str) -> dict[str, str]:
     } | variables
 
 
-def run_cli(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]":
+def run_cli(*arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
     return forked_module_runner.run(
         "dockyard_cli",
         *arguments,
@@ -36,7 +36,7 @@ def run_json(*arguments: str, **variables: str) -> dict[str, Any]:
     return value
 
 
-def error_message(result: "subprocess.CompletedProcess[str]", code: int) -> str:
+def error_message(result: subprocess.CompletedProcess[str], code: int) -> str:
     """Assert that a CLI command failed with exit code `code`, and return its error line without the progress lines."""
     assert result.returncode == code, result.stderr
     assert result.stdout == ""

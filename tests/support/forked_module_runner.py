@@ -13,7 +13,7 @@ from tests.support.forked_service import context
 
 def run(
     module: str, *arguments: str, environ: Mapping[str, str], timeout_seconds: float
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run a module in a forked process, and return its exit code and output as `subprocess.run` does.
 
     Raises:

@@ -22,7 +22,7 @@ from dockyard_cli.local.supervisor import Supervisor
 from tests.support.forked_service import context
 
 
-def start(home: PlatformHomeDirectory, options: PlatformOptions) -> "Connection[object, str]":
+def start(home: PlatformHomeDirectory, options: PlatformOptions) -> Connection[object, str]:
     """Start a forked platform, wait until it is ready, and return a connection that stops it when closed.
 
     Raises:
@@ -42,7 +42,7 @@ def start(home: PlatformHomeDirectory, options: PlatformOptions) -> "Connection[
 
 
 def _supervise(
-    home: PlatformHomeDirectory, options: PlatformOptions, tether: "Connection[str, object]"
+    home: PlatformHomeDirectory, options: PlatformOptions, tether: Connection[str, object]
 ) -> None:
     """Run the platform's process supervisor until `tether` closes, making it fork services instead of spawning them."""
     os.setsid()

@@ -54,7 +54,7 @@ def set_clock_ahead(seconds: float) -> None:
     SystemClock.unix_ms = lambda clock: unix_ms(clock) + int(seconds * 1000)  # type: ignore[assignment, method-assign]
 
 
-def _arm_failpoints_from_pipe(pipe: "Connection[str, str]") -> None:
+def _arm_failpoints_from_pipe(pipe: Connection[str, str]) -> None:
     """Arm and acknowledge each crash point (failpoint) named on a pipe. Kill this process when the pipe closes."""
     with suppress(EOFError, OSError):
         while True:
@@ -69,7 +69,7 @@ def _serve(
     environ: Mapping[str, str],
     log: str,
     clock_offset_seconds: float,
-    pipe: "Connection[str, str]",
+    pipe: Connection[str, str],
 ) -> None:
     """Run a service's main function in a forked child, with the test's environment, log file and clock offset."""
     os.environ.update(environ)
@@ -95,7 +95,7 @@ def is_ready(url: str) -> bool:
     try:
         connection.request("GET", "/readyz")
         return connection.getresponse().status == 200
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
     finally:
         connection.close()

@@ -42,7 +42,7 @@ class GrpcAttack:
     calls: int = 256
 
     @contextmanager
-    def hold(self, port: int) -> Iterator[list["Http2Connection"]]:
+    def hold(self, port: int) -> Iterator[list[Http2Connection]]:
         """Send all that the server accepts, and keep the connections open during the block."""
         with (
             open_connections(port, [b""] * self.connections) as sockets,

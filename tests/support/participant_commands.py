@@ -1,6 +1,6 @@
 """Helpers that send commands to a participant's internal gRPC port, as a coordinator does."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -9,8 +9,6 @@ from dockyard.participant.action import Action
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.support.tokens import PEER_METADATA
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
-
-RequestT = TypeVar("RequestT")
 
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,
@@ -21,7 +19,7 @@ IMMEDIATE = participant_pb2.EXECUTION_MODE_UNSPECIFIED
 RESERVE, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECUTION_MODE_PREPARE
 
 
-def make_command(
+def make_command[RequestT](
     action: Action[RequestT, Any],
     request: RequestT,
     transaction_id: str,

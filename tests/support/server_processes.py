@@ -27,7 +27,7 @@ REDIS_START_TIMEOUT_SECONDS = 10.0
 PROBE_TIMEOUT_SECONDS = 1.0
 
 
-def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
+def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> subprocess.Popen[bytes]:
     """Start PostgreSQL and wait until it accepts connections.
 
     Raises:
@@ -44,7 +44,7 @@ def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subpr
     return process
 
 
-def stop_postgres(process: "subprocess.Popen[bytes]") -> None:
+def stop_postgres(process: subprocess.Popen[bytes]) -> None:
     """Stop PostgreSQL with a fast shutdown, which rolls back open transactions, and wait for it to exit."""
     if process.poll() is None:
         process.send_signal(signal.SIGINT)
@@ -56,7 +56,7 @@ def stop_postgres(process: "subprocess.Popen[bytes]") -> None:
             process.wait()
 
 
-def start_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
+def start_redis(program: Path, config: RedisConfig) -> subprocess.Popen[bytes]:
     """Start Redis and wait until it responds.
 
     Raises:
@@ -83,7 +83,7 @@ def is_responsive(config: RedisConfig) -> bool:
         return False
 
 
-def stop_redis(process: "subprocess.Popen[bytes]") -> None:
+def stop_redis(process: subprocess.Popen[bytes]) -> None:
     """Stop Redis and wait for it to exit. Kill it if it does not exit in time."""
     if process.poll() is None:
         process.terminate()
@@ -95,7 +95,7 @@ def stop_redis(process: "subprocess.Popen[bytes]") -> None:
 
 
 def wait_ready(
-    process: "subprocess.Popen[bytes]",
+    process: subprocess.Popen[bytes],
     is_ready: Callable[[], bool],
     name: str,
     log: Path,

@@ -1,7 +1,6 @@
 """A pytest plugin that fails a test, or a whole file, that is skipped for an unexpected reason."""
 
 from collections.abc import Generator
-from typing import TypeVar
 
 import pytest
 
@@ -32,8 +31,6 @@ ALLOWED_SKIP_REASONS = frozenset(
     }
 )
 
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
-
 
 def is_allowed_skip(reason: str) -> bool:
     return reason.partition(":")[0] in ALLOWED_SKIP_REASONS
@@ -49,7 +46,9 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
     return _fail_unexpected_skip((yield))
 
 
-def _fail_unexpected_skip(report: Report) -> Report:
+def _fail_unexpected_skip[Report: (pytest.TestReport, pytest.CollectReport)](
+    report: Report,
+) -> Report:
     if report.skipped:
         # An expected failure (xfail) also counts as skipped, and is never allowed.
         reason = (

@@ -7,7 +7,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
@@ -17,8 +17,6 @@ from dockyard.db.database import Database
 from dockyard.db.roles import build_grant_statement
 from dockyard.db.schema import migrate
 from dockyard_cli.local.platform import LocalPlatform
-
-T = TypeVar("T")
 
 # Part of every role and database name, so that concurrent test runs can share an external server.
 RUN_ID = f"{os.getpid()}_{secrets.token_hex(3)}"
@@ -59,7 +57,7 @@ class TempDatabaseManager:
         self._thread.join()
         self._loop.close()
 
-    def run_sync(self, work: Coroutine[Any, Any, T]) -> T:
+    def run_sync[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the admin client's event loop and block until it finishes."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 

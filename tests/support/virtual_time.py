@@ -4,20 +4,18 @@ import asyncio
 import selectors
 import socket
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.clock import SystemClock
 
-T = TypeVar("T")
 
-
-def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
+def run_in_virtual_time[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in virtual time, which begins at 0."""
     with asyncio.Runner(loop_factory=_VirtualTimeLoop) as runner:
         return runner.run(work)
 
 
-def run_with_virtual_network(
+def run_with_virtual_network[T](
     work: Coroutine[Any, Any, T], connect: Callable[[], Awaitable[socket.socket]]
 ) -> T:
     """Run a coroutine in virtual time. Each TCP connection that it opens gets its socket from `connect` instead.

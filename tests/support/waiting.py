@@ -3,12 +3,9 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
-
-T = TypeVar("T")
 
 POLL_INTERVAL_SECONDS = 0.01
 # Long enough for any machine, however busy. A wait that takes longer means that something hangs.
@@ -34,7 +31,7 @@ async def until(
             await asyncio.sleep(interval_seconds)
 
 
-def eventually(check: Callable[[], T]) -> T:
+def eventually[T](check: Callable[[], T]) -> T:
     """Retry `check` until its assertions hold, and return its result. On timeout, raise its last failure.
 
     Use it for state that another process writes in the background, such as spans, logs and read models. The assertions

@@ -29,7 +29,7 @@ def start_counting(path: Path) -> None:
 
     def create_task(
         loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any
-    ) -> "asyncio.Future[Any]":
+    ) -> asyncio.Future[Any]:
         counters[TASKS] += 1
         return asyncio.Task(coroutine, loop=loop, **options)
 

@@ -12,7 +12,7 @@ CALLS = "Python calls"
 GRPC_CALLS = "gRPC calls"
 TOLERANCE_PERCENT = 15
 # The number of calls differs between versions of Python, so only the version that CI uses records and compares it.
-CALLS_PYTHON = (3, 11)
+CALLS_PYTHON = (3, 15)
 FIGURES_FILE = Path(__file__).with_name("figures.txt")
 HEADER = "# Written by `make costs-accept`. docs/explanation/performance.md says what is counted.\n"
 

@@ -228,7 +228,7 @@ class EngineLauncher:
         process = await self._start(program)
         return RunningEngine(program.port, path, [process.pid], steps_database)
 
-    async def _start(self, program: Program) -> "subprocess.Popen[bytes]":
+    async def _start(self, program: Program) -> subprocess.Popen[bytes]:
         environ = {"PYTHONPATH": str(ROOT), **program.environ}
         log = self._directory / f"{program.name}.log"
         spec = ChildProcessSpec(program.argv, log, signal.SIGKILL, environ)
@@ -282,7 +282,7 @@ def _restate_server(name: str, data_directory: Path, admin_port: int) -> Program
     return Program(name, [str(executable), "--no-logo"], environ, ingress_port)
 
 
-def _kill_group(process: "subprocess.Popen[bytes]") -> None:
+def _kill_group(process: subprocess.Popen[bytes]) -> None:
     # The id of a process that has been waited for may be in use again.
     if process.returncode is None:
         with suppress(ProcessLookupError):

@@ -32,7 +32,7 @@ class RunningEngine:
     pids: Sequence[int]
     steps_database: str
     finished: set[int] = field(default_factory=set)
-    numbers: "count[int]" = field(default_factory=lambda: count(1))
+    numbers: count[int] = field(default_factory=lambda: count(1))
 
     async def place_order(self, connection: HttpConnection, number: int) -> None:
         """Run one saga. Raises AssertionError if the response does not have the order's expected status."""

@@ -373,7 +373,7 @@ def _group_by_step(
 ) -> list[_StepRecords]:
     """Group the rows of the barrier and of prepared transactions, omitting those of actions that are not declared."""
     actions = context.get(ParticipantRuntime).actions
-    rows = [
+    rows: list[tuple[Any, ...]] = [
         (*columns, None if stored is None else StoredResult.decode(stored))
         for *columns, stored in committed
     ]

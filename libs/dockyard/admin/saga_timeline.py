@@ -87,7 +87,7 @@ class SagaTarget:
     state: SagaState
 
     @classmethod
-    def of(cls, saga: CompiledSaga, stored: StoredSaga) -> "SagaTarget":
+    def of(cls, saga: CompiledSaga, stored: StoredSaga) -> SagaTarget:
         """Create the target from a stored saga. Its plan has the steps that the saga has selected so far."""
         entries = stored.entries
         plan = apply_saga_id(saga.plan, stored.instance.saga_id)

@@ -33,7 +33,7 @@ class Databases(Mapping[str, AsyncSession]):
         self._sessions = sessions
         self._urls = urls
 
-    async def connect(self, service: str, **arguments: Any) -> "asyncpg.Connection[Any]":
+    async def connect(self, service: str, **arguments: Any) -> asyncpg.Connection[Any]:
         """Open another connection to a service's database, outside the snapshot. The caller must close it.
 
         Args:

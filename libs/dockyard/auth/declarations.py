@@ -42,9 +42,6 @@ def iter_endpoints(
     app: FastAPI | APIRouter, prefix: str = "", inherited: Iterable[Any] = ()
 ) -> Iterator[Endpoint]:
     """Yield the endpoints of an application and of the FastAPI applications in it, except FastAPI's documentation."""
-    options = ("openapi_url", "docs_url", "redoc_url", "swagger_ui_oauth2_redirect_url")
-    pages = {getattr(app, option, None) for option in options} - {None}
-
     for route in iter_route_contexts(app.routes):
         path = prefix + (route.path or "")
         rules = [*inherited, *find_rules(route)]
@@ -55,10 +52,10 @@ def iter_endpoints(
                 yield from iter_endpoints(mounted, path, rules)
                 rules = rules or [anonymous]  # Its routes are checked one by one.
             yield Endpoint(f"the mount {path or '/'}", rules, _PROTECT, route, mounted)
-        elif hasattr(route, "dependant"):
-            yield Endpoint(_describe(route, path), rules, _ADD_DEPENDENCY, route)
-        elif route.path not in pages:
+        elif not hasattr(route, "dependant"):
             yield Endpoint(_describe(route, path), rules, _USE_FASTAPI, route)
+        elif not _is_documentation(route):
+            yield Endpoint(_describe(route, path), rules, _ADD_DEPENDENCY, route)
 
 
 def find_mounted_apps(app: FastAPI) -> list[FastAPI]:
@@ -112,6 +109,11 @@ def has_only_own_authentication(app: FastAPI) -> bool:
         for rule in endpoint.rules
     ]
     return authenticate not in rules and any(rule is not anonymous for rule in rules)
+
+
+def _is_documentation(route: RouteContext) -> bool:
+    """Return whether FastAPI added the route itself. An application's own route may have the same path."""
+    return getattr(route.endpoint, "__module__", "") == FastAPI.__module__
 
 
 def _describe(route: RouteContext, path: str) -> str:

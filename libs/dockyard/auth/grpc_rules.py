@@ -2,13 +2,11 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf import descriptor_pool
 
 from dockyard.errors import StartupError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _RULE_ATTRIBUTE = "_dockyard_access_rule"
 
@@ -40,7 +38,7 @@ class AccessRule:
         return self.callers or self.peers
 
 
-def allow_users(*scopes: str) -> Callable[[F], F]:
+def allow_users[F: Callable[..., Any]](*scopes: str) -> Callable[[F], F]:
     """Allow users whose token grants all of the scopes to call a gRPC method. Without scopes, allow any user.
 
     The client sends the metadata `authorization: Bearer TOKEN`. A call without a valid token fails with
@@ -51,12 +49,12 @@ def allow_users(*scopes: str) -> Callable[[F], F]:
     return lambda method: _allow_clients(method, user_scopes=scopes)
 
 
-def allow_anyone(method: F) -> F:
+def allow_anyone[F: Callable[..., Any]](method: F) -> F:
     """Allow any client to call a unary gRPC method, without a token. On a streaming method, it stops the startup."""
     return _allow_clients(method, anyone=True)
 
 
-def allow_services(method: F) -> F:
+def allow_services[F: Callable[..., Any]](method: F) -> F:
     """Allow the services that list this one in their `peers`, in `dockyard.toml`, to call a gRPC method.
 
     They call it on the internal port, through `Service.grpc_client`, which sends their credential.
@@ -64,7 +62,7 @@ def allow_services(method: F) -> F:
     return _extend_rule(method, callers=True)
 
 
-def allow_peers(method: F) -> F:
+def allow_peers[F: Callable[..., Any]](method: F) -> F:
     """Allow the services whose address this one has, such as a coordinator's participants, to call a gRPC method."""
     return _extend_rule(method, peers=True)
 
@@ -104,7 +102,7 @@ def _get_rule(method: object) -> AccessRule:
     return getattr(method, _RULE_ATTRIBUTE, AccessRule())
 
 
-def _allow_clients(method: F, **changes: Any) -> F:
+def _allow_clients[F: Callable[..., Any]](method: F, **changes: Any) -> F:
     if _get_rule(method).allows_clients:
         raise TypeError(
             f"{method.__name__} already has `@allow_users` or `@allow_anyone`: use only one of them, once"
@@ -112,6 +110,6 @@ def _allow_clients(method: F, **changes: Any) -> F:
     return _extend_rule(method, **changes)
 
 
-def _extend_rule(method: F, **changes: Any) -> F:
+def _extend_rule[F: Callable[..., Any]](method: F, **changes: Any) -> F:
     setattr(method, _RULE_ATTRIBUTE, replace(_get_rule(method), **changes))
     return method

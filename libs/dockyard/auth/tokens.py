@@ -224,7 +224,7 @@ def require_issuer(settings: AuthSettings) -> None:
 def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:
     try:
         key = ECKey.import_key(public_key) if public_key else None
-    except (JoseError, ValueError):
+    except JoseError, ValueError:
         raise StartupError(
             "AUTH_DEVELOPMENT_KEY is not an elliptic-curve key in PEM format"
         ) from None
@@ -245,7 +245,7 @@ def _refusing(problem: str) -> Iterator[None]:
         raise _invalid("has expired") from None
     except ClaimError as error:
         raise _invalid(f"has a missing or wrong `{error.claim}` claim") from None
-    except (JoseError, ValueError, TypeError, RecursionError):
+    except JoseError, ValueError, TypeError, RecursionError:
         raise _invalid(problem) from None
 
 

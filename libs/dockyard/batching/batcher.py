@@ -5,14 +5,12 @@ and no added latency unless a `linger` policy is given; the batch size follows t
 Techniques for Main Memory Database Systems", SIGMOD 1984). See docs/patterns/README.md and ADR 19.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextvars import Context
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from opentelemetry import context as otel_context
 from opentelemetry import trace
@@ -24,10 +22,7 @@ from dockyard.request.metadata import current_request
 from dockyard.telemetry import metrics
 from dockyard.telemetry.tracing import batch_context, use_context
 
-C = TypeVar("C")
-R = TypeVar("R")
-
-BatchHandler = Callable[[Sequence[C]], Awaitable[Sequence[R | Exception]]]
+type BatchHandler[C, R] = Callable[[Sequence[C]], Awaitable[Sequence[R | Exception]]]
 # Takes the number of queued items and the seconds waited so far. Returns the maximum further wait in seconds.
 LingerPolicy = Callable[[int, float], float]
 
@@ -36,7 +31,7 @@ MONOTONIC = SystemClock().monotonic
 MIN_TIMER_SECONDS = 0.001
 
 
-class Batcher(Generic[C, R]):
+class Batcher[C, R]:
     """A queue that processes submitted items in batches and returns each item's result to its own caller.
 
     If the handler raises `UnavailableError` or `InDoubtError`, the whole batch fails with that error. Any other
@@ -316,7 +311,7 @@ def expired_in_queue_error() -> UnavailableError:
     return UnavailableError("the deadline expired in the queue", code="deadline-exceeded")
 
 
-class _BatcherQueueEntry(Generic[C, R]):
+class _BatcherQueueEntry[C, R]:
     """One item waiting to be processed in a batch, with the future for its result and its scheduling state.
 
     Attributes:

@@ -5,18 +5,15 @@ The work outlives its callers. If a caller times out or is cancelled, the work c
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Generic, TypeVar
 
 from dockyard.errors import OverloadedError
 from dockyard.request.metadata import RequestMetadata, current_request, set_request_metadata
-
-R = TypeVar("R")
 
 # Bounds the memory used by work whose callers have gone.
 MAX_IN_FLIGHT = 4096
 
 
-class SingleFlight(Generic[R]):
+class SingleFlight[R]:
     """A deduplicator of concurrent work: callers with the same key share one task and its result.
 
     Args:
@@ -53,13 +50,13 @@ class SingleFlight(Generic[R]):
         while self._in_flight:
             await asyncio.wait(list(self._in_flight.values()))
 
-    def _on_done(self, key: Hashable, task: "asyncio.Task[R]") -> None:
+    def _on_done(self, key: Hashable, task: asyncio.Task[R]) -> None:
         del self._in_flight[key]
         if not task.cancelled():
             task.exception()  # Prevents asyncio's "exception was never retrieved" log if no caller is left.
 
 
-async def _run_detached(work: Callable[[], Awaitable[R]]) -> R:
+async def _run_detached[R](work: Callable[[], Awaitable[R]]) -> R:
     # The task is shared, so it keeps the first caller's priority but not its deadline.
     set_request_metadata(RequestMetadata(priority=current_request().priority))
     return await work()

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import make_dataclass
 from types import NoneType
-from typing import Any, TypeAlias
+from typing import Any
 
 from dockyard.messaging.topics import Topic
 from dockyard.participant.action import Action
@@ -12,7 +12,7 @@ from dockyard.participant.action import Action
 FAILURE_FIELDS = ("code", "message")
 
 # For each event to which a step reacts, the events that it may then publish. An event is a type, or the name of one.
-ReactionTable: TypeAlias = Mapping[type[Any] | str, Collection[type[Any] | str]]
+type ReactionTable = Mapping[type[Any] | str, Collection[type[Any] | str]]
 
 
 class ChoreographyStep:

@@ -154,7 +154,7 @@ def start_maintenance(context: FrameworkContext) -> PurgeTask:
     seconds = context.settings.transaction_history_retention_days * SECONDS_PER_DAY
     values = {"seconds": seconds, "limit": MAX_BATCH_SIZE}
 
-    async def steps() -> AsyncGenerator[int, None]:
+    async def steps() -> AsyncGenerator[int]:
         count = MAX_BATCH_SIZE
         while count == MAX_BATCH_SIZE:
             async with context.database.transaction() as connection:

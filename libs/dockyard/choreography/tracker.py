@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from sqlalchemy import ScalarSelect, SQLColumnExpression, Text, column, select, table
 
@@ -49,7 +49,6 @@ from dockyard.transaction import Transaction, must_be_awaited
 from dockyard.validation import KEYWORD
 
 Hook = Callable[[Transaction, Any], Awaitable[object]]
-HookT = TypeVar("HookT", bound=Hook)
 
 # An aborted choreography gets this many times the usual timeout to be compensated. No client waits for that, and an
 # unavailable participant needs time to recover.
@@ -142,7 +141,7 @@ class ChoreographyTracker:
         publish(_for_flow(tx, flow_id), self.choreography, self.choreography.started, event, ttl_ms)
         tx.unit.defer(self._write_starts, _Start(flow_id, tx.traceparent, clock.now()))
 
-    def on_success(self, hook: HookT) -> HookT:
+    def on_success[HookT: Hook](self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, event)`, which gets the last step's `completed` event as the flow completes.
 
         It does not run after an abort. Its errors mean the same as those of a saga's pivot: `RejectedError`,
@@ -151,14 +150,14 @@ class ChoreographyTracker:
         """
         return self._add_hook("on_success", hook, "event")
 
-    def on_failure(self, hook: HookT) -> HookT:
+    def on_failure[HookT: Hook](self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, failure)`, which runs when all steps are compensated, or a flow is closed.
 
         `failure` is a `dockyard.saga.Failure`, with the code of the abort if there was one, or else of the rejection.
         """
         return self._add_hook("on_failure", hook, "failure")
 
-    def on_abort(self, hook: HookT) -> HookT:
+    def on_abort[HookT: Hook](self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, failure)`, which commits with an abort, before the steps are compensated.
 
         If it raises `RejectedError`, `ConflictError` or `NotFoundError` after a timeout, the flow is parked. It
@@ -166,7 +165,7 @@ class ChoreographyTracker:
         """
         return self._add_hook("on_abort", hook, "failure")
 
-    def on_pending(self, event_type: type, waits_for: str) -> Callable[[HookT], HookT]:
+    def on_pending[HookT: Hook](self, event_type: type, waits_for: str) -> Callable[[HookT], HookT]:
         """Declare `async def hook(tx, event) -> datetime`, which returns until when a pending step may take.
 
         Until then the backlog metrics omit the flow. Five seconds later it is aborted with `wait-timed-out`.
@@ -184,7 +183,7 @@ class ChoreographyTracker:
         self._waits[event_type] = steps[event_type], waits_for
         return lambda hook: self._add_hook(event_type.__name__, hook, "event")
 
-    def prefetch(self, hook: HookT) -> HookT:
+    def prefetch[HookT: Hook](self, hook: HookT) -> HookT:
         """Declare `async def hook(tx, flow_ids)`, which loads and returns the rows for a group of flows that end."""
         return self._add_hook("prefetch", hook, "flow_ids")
 
@@ -361,7 +360,7 @@ class ChoreographyTracker:
         except Exception as error:  # noqa: BLE001  (a bug in a label must not stop the choreography)
             return f"`describe` raised {type(error).__name__}"
 
-    def _add_hook(self, name: str, hook: HookT, parameter: str) -> HookT:
+    def _add_hook[HookT: Hook](self, name: str, hook: HookT, parameter: str) -> HookT:
         check_handler(hook, "tx", parameter)
         if self._hooks.setdefault(name, hook) is not hook:
             raise ValueError(

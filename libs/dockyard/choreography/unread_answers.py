@@ -65,7 +65,7 @@ class UnreadAnswers:
         try:
             async with asyncio.timeout(READ_TIMEOUT_SECONDS):
                 unread = await self._broker.read(offsets, 1, 0)
-        except (UnavailableError, TimeoutError):
+        except UnavailableError, TimeoutError:
             return BROKER_OUTAGE
         if asyncio.get_running_loop().time() - self._broker.failed_at < RECOVERY_SECONDS:
             return BROKER_OUTAGE

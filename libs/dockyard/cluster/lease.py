@@ -36,7 +36,7 @@ class Lease:
         """Return the seconds until the lease expires, or 0 if it has expired."""
         return max(self.requested_at + self.ttl_seconds - now, 0.0)
 
-    def renewed(self, requested_at: float) -> "Lease":
+    def renewed(self, requested_at: float) -> Lease:
         """Return a copy of the lease whose TTL starts at the time of a successful renewal request."""
         return replace(self, requested_at=requested_at)
 

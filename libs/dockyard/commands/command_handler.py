@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Generic, Never, TypeVar, cast, get_type_hints
+from typing import Any, Never, cast, get_type_hints
 
 from sqlalchemy import text
 
@@ -50,12 +50,8 @@ from dockyard.telemetry.tracing import ensure_trace
 from dockyard.timers.firing import declare_timers
 from dockyard.transaction import Transaction
 
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-T = TypeVar("T")
-
 # Loads the rows for some requests into the session, and returns them.
-PrefetchFunction = Callable[[Transaction, Sequence[RequestT]], Awaitable[object]]
+type PrefetchFunction[RequestT] = Callable[[Transaction, Sequence[RequestT]], Awaitable[object]]
 
 SELECT_KEY_RESULTS = text(
     """
@@ -66,7 +62,7 @@ SELECT_KEY_RESULTS = text(
 
 
 @dataclass(frozen=True, slots=True)
-class CommandResult(Generic[T]):
+class CommandResult[T]:
     """The result of a command.
 
     Attributes:
@@ -93,7 +89,7 @@ class _KeyResult:
     result: StoredResult
 
 
-class CommandHandler(Generic[RequestT, ResultT]):
+class CommandHandler[RequestT, ResultT]:
     """A command that was declared with `Service.command`. Await it, as `await request_trip(body, key=key)`, to run it.
 
     Attributes:

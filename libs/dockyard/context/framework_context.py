@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial, wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.clock import Clock
 from dockyard.cluster.membership import ClusterMembership
@@ -17,8 +17,6 @@ from dockyard.network.certificates import get_certificate_store
 from dockyard.process.background_tasks import BackgroundTask
 from dockyard.settings import ServiceSettings
 from dockyard.telemetry.tracing import UNTRACED, use_context
-
-T = TypeVar("T")
 
 # One connection for notifications and one for lease renewal, in a pool of their own so that load cannot delay them.
 CLUSTER_POOL_SIZE = 2
@@ -111,7 +109,7 @@ class FrameworkContext(ServiceContext):
 
         self.add_task(run_untraced)
 
-    def get(self, factory: Callable[["FrameworkContext"], T]) -> T:
+    def get[T](self, factory: Callable[[FrameworkContext], T]) -> T:
         """Return this context's single result of `factory(context)`, creating it on first use."""
         if factory not in self._singletons:
             self._singletons[factory] = factory(self)

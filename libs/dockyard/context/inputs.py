@@ -13,7 +13,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import partial
 from types import FunctionType, MappingProxyType, MethodType
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 import msgspec
@@ -26,7 +26,6 @@ from dockyard.errors import DockyardError
 from dockyard.payload_types import field_values
 from dockyard.payloads import PLAIN_TYPES
 
-T = TypeVar("T")
 # The copies by the ids of their originals, as in the `memo` of `deepcopy`. This preserves shared parts and cycles.
 Copies = dict[int, Any]
 
@@ -57,7 +56,7 @@ LIVE_TYPES = (
 )
 
 
-def copy_input(value: T) -> T:
+def copy_input[T](value: T) -> T:
     """Return a deep copy of a value, for one call of an application's function.
 
     Raises:

@@ -352,7 +352,7 @@ class _SessionChanges:
         self.listeners: dict[str, Callable[..., None]] = {
             "pending_to_persistent": self._on_insert,
             "persistent_to_deleted": lambda _, instance: self._note([instance]),
-            "after_flush": lambda *_: self._note(session.dirty),
+            "after_flush": lambda _session, _context: self._note(session.dirty),
             "do_orm_execute": self._on_execute,
         }
 

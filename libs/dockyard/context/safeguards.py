@@ -2,14 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.clock import Clock
 from dockyard.resilience.call_policy import MAX_CONCURRENT_CALLS, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from dockyard.resilience.retry import RetryBudget
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +20,7 @@ class Safeguards:
 
     replacements: Mapping[Any, Any] = field(default_factory=dict)
 
-    def get(self, default: T) -> T:
+    def get[T](self, default: T) -> T:
         """Return a safeguard's class or function, or its replacement."""
         implementation: T = self.replacements.get(default, default)
         return implementation

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import httpx
@@ -25,9 +25,6 @@ from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.resilience.http_client import ResilientHttpClient
 from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff
 from dockyard.settings import ServiceSettings
-
-T = TypeVar("T")
-ItemT = TypeVar("ItemT")
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +142,7 @@ class ServiceContext:
         self._lifecycle.exit_stack.push_async_callback(client.aclose)
         return client
 
-    def batched(
+    def batched[ItemT, T](
         self,
         name: str,
         handler: Callable[[Sequence[ItemT]], Awaitable[Sequence[T | Exception]]],

@@ -5,7 +5,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.batching.group_timing import GroupTiming
 from dockyard.context.framework_context import FrameworkContext, commit_failpoints
@@ -16,10 +16,8 @@ from dockyard.process.failpoints import failpoint
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import leave_polling
 
-T = TypeVar("T")
-
 # Writes all items that were deferred to it with as few statements as possible. It may defer items to other writers.
-Writer = Callable[["UnitOfWork", list[T]], Awaitable[None]]
+type Writer[T] = Callable[["UnitOfWork", list[T]], Awaitable[None]]
 
 TRANSACTION_ENDED = (
     "this transaction has ended: use `tx` only inside its handler or `async with` block"
@@ -66,7 +64,7 @@ class UnitOfWork:
 
         self._deferred: dict[Writer[Any], list[Any]] = {}
 
-    def defer(self, writer: Writer[T], item: T) -> None:
+    def defer[T](self, writer: Writer[T], item: T) -> None:
         """Buffer an item. The next `flush` passes all items of one writer to it together, in order."""
         if self.is_closed:
             raise RuntimeError(TRANSACTION_ENDED)
@@ -179,5 +177,5 @@ def run_callback(callback: Callable[[], object]) -> None:
     """Call an `after_commit` callback, and log its error. Raising would make the caller retry committed work."""
     try:
         callback()
-    except (Exception, asyncio.CancelledError):
+    except Exception, asyncio.CancelledError:
         log.exception("after-commit callback failed")

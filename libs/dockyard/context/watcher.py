@@ -11,13 +11,10 @@ import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Generic, TypeVar
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.pg_notify import PgNotifyChannel
 from dockyard.errors import UnavailableError
-
-T = TypeVar("T")
 
 POLL_INTERVAL_SECONDS = 1.0
 MAX_LOAD_BATCH_SIZE = 1000
@@ -26,7 +23,7 @@ MAX_LOAD_BATCH_SIZE = 1000
 MAX_LOCAL_KEYS = 2000
 
 
-class Watcher(Generic[T]):
+class Watcher[T]:
     """A registry of the requests that wait for records of one kind. Create it at startup.
 
     Args:
@@ -73,7 +70,7 @@ class Watcher(Generic[T]):
             self._local_keys.popitem(last=False)
 
     @contextmanager
-    def subscribe(self, key: str) -> Iterator["RecordSubscription[T]"]:
+    def subscribe(self, key: str) -> Iterator[RecordSubscription[T]]:
         """Collect a record's changes during the block. To miss none, subscribe before reading or changing it."""
         self._database.check_event_loop()
         if key not in self._local_keys:
@@ -156,7 +153,7 @@ class Watcher(Generic[T]):
                 subscription.close()
 
 
-class RecordSubscription(Generic[T]):
+class RecordSubscription[T]:
     """The values that one record has had since a request subscribed to it.
 
     Attributes:

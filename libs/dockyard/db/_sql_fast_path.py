@@ -75,12 +75,12 @@ class _CompiledStatement(NamedTuple):
     defaults: Values
 
 
-async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> Rows:
+async def fetch(driver: asyncpg.Connection[Any], statement: TextClause, values: Values) -> Rows:
     """Run a SQL statement on an asyncpg connection and return its rows."""
     return Rows(await driver.fetch(*bind(_hide_arrays(statement), values), record_class=Row))
 
 
-async def count(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> int:
+async def count(driver: asyncpg.Connection[Any], statement: TextClause, values: Values) -> int:
     """Run an INSERT, UPDATE or DELETE and return how many rows it changed."""
     status = await driver.execute(*bind(_hide_arrays(statement), values))
     return int(status.split()[-1])

@@ -85,7 +85,7 @@ class Connection:
         on_stale: Callable[[], None],
         settings_sql: str,
         max_idle_seconds: float,
-        is_blocked: Callable[["asyncpg.Connection[Any]"], Awaitable[bool]] | None = None,
+        is_blocked: Callable[[asyncpg.Connection[Any]], Awaitable[bool]] | None = None,
     ) -> None:
         assert pooled.sync_connection is not None
         self.guard = TransactionGuard()
@@ -240,7 +240,7 @@ class Connection:
         self.was_blocked = await self._is_blocked(self._driver)
         return self.was_blocked
 
-    async def interrupt(self, task: "asyncio.Task[Any]", max_seconds: float) -> None:
+    async def interrupt(self, task: asyncio.Task[Any], max_seconds: float) -> None:
         """Cancel a task that uses the connection, wait briefly for it and its statement to end, and then terminate.
 
         The server would otherwise finish the statement, and keep the transaction's locks until then.

@@ -145,7 +145,7 @@ class Database:
         pool: str = "ordinary",
         rebuild_schema: str = "",
         force_index_plans: bool = False,
-        observer: "Database | None" = None,
+        observer: Database | None = None,
     ) -> None:
         self.name = postgres.database_name(url)
         self.server_id = ""
@@ -322,12 +322,12 @@ class Database:
         finally:
             self._background_slots.release()
 
-    async def _is_blocked(self, driver: "asyncpg.Connection[Any]") -> bool:
+    async def _is_blocked(self, driver: asyncpg.Connection[Any]) -> bool:
         """Return whether a connection of this pool waits for a lock, or False if the server does not say in time."""
         try:
             async with asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS):
                 return await self._observer._lock_checks.submit(self._backend_pids[driver])
-        except (TimeoutError, UnavailableError):
+        except TimeoutError, UnavailableError:
             return False
 
     async def _find_blocked(self, pids: Sequence[int]) -> list[bool]:
@@ -341,7 +341,7 @@ class Database:
         blocked = set(rows.column())
         return [pid in blocked for pid in pids]
 
-    async def _connect(self) -> "asyncpg.Connection[Any]":
+    async def _connect(self) -> asyncpg.Connection[Any]:
         try:
             return await self._open_connection()
         except OSError as error:
@@ -352,7 +352,7 @@ class Database:
                 f"cannot connect to database {self.name} ({postgres.describe_connect_error(error)})"
             ) from error
 
-    async def _open_connection(self) -> "asyncpg.Connection[Any]":
+    async def _open_connection(self) -> asyncpg.Connection[Any]:
         driver = await postgres.connect(
             self._url,
             target_session_attrs="read-write",
@@ -368,7 +368,7 @@ class Database:
             raise
         return driver
 
-    async def _set_up_session(self, driver: "asyncpg.Connection[Any]") -> None:
+    async def _set_up_session(self, driver: asyncpg.Connection[Any]) -> None:
         driver.add_log_listener(replication.close_if_unconfirmed)
         await driver.execute(self._settings_sql)
 

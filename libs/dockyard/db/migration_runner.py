@@ -214,7 +214,7 @@ class TableLockedError(StartupError):
     """An error raised when a migration did not get a lock in time. It can run again."""
 
 
-async def acquire_migration_lock(connection: "asyncpg.Connection[Any]") -> None:
+async def acquire_migration_lock(connection: asyncpg.Connection[Any]) -> None:
     """Take the database's migration lock, which the connection then holds until it closes.
 
     It polls, because a statement that waits holds a snapshot. The holder's `CREATE INDEX CONCURRENTLY` would wait for

@@ -38,7 +38,7 @@ class OwnTimeouts:
         return bool(self._initial) or _names_timeout(sql, values)
 
     async def before_statement(
-        self, driver: "asyncpg.Connection[Any]", sql: str, values: object
+        self, driver: asyncpg.Connection[Any], sql: str, values: object
     ) -> None:
         """Read the settings for the first time, or if the previous statement may have changed them."""
         if self._may_have_changed or not self._initial:

@@ -51,7 +51,7 @@ CONNECT_ERRORS = (
 )
 
 
-async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
+async def connect(url: str, **arguments: Any) -> asyncpg.Connection[Any]:
     """Open one PostgreSQL connection from a libpq URL.
 
     Args:
@@ -88,7 +88,7 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
     return await asyncpg.connect(dsns[0], **arguments)
 
 
-async def connect_as_reader(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
+async def connect_as_reader(url: str, **arguments: Any) -> asyncpg.Connection[Any]:
     """Open a connection like `connect`, which finds a service's tables even if its role has another search path."""
     connection = await connect(url, **arguments)
     try:
@@ -109,7 +109,7 @@ def _split_hosts(url: str) -> list[str]:
 
 async def _connect_to_any(
     dsns: Sequence[str], arguments: Mapping[str, Any]
-) -> "asyncpg.Connection[Any]":
+) -> asyncpg.Connection[Any]:
     """Connect to several hosts at once, and return the first connection that opens.
 
     asyncpg tries hosts in turn under one timeout, so it would never get past a host that has stopped responding.

@@ -22,7 +22,7 @@ MAX_BATCH_SIZE = 1000
 SECONDS_PER_DAY = 86_400
 
 # Deletes all expired records in batches, and yields the number deleted by each batch.
-PurgeSteps = Callable[[], AsyncGenerator[int, None]]
+PurgeSteps = Callable[[], AsyncGenerator[int]]
 
 
 class PurgeTask:
@@ -89,7 +89,7 @@ class PurgeTask:
 
 async def purge_by_id_range(
     database: Database, delete: TextClause, prefix: str, days: float, clock: Clock
-) -> AsyncGenerator[int, None]:
+) -> AsyncGenerator[int]:
     """Delete expired records in batches, finding them by time-sortable id, and yield the size of each batch.
 
     Args:

@@ -20,7 +20,7 @@ COMMIT_MARKER = "DO $$ BEGIN PERFORM pg_logical_emit_message(true, 'dockyard', '
 
 
 def close_if_unconfirmed(
-    driver: "asyncpg.Connection[Any]", message: asyncpg.PostgresLogMessage
+    driver: asyncpg.Connection[Any], message: asyncpg.PostgresLogMessage
 ) -> None:
     """Close a connection whose commit has stopped waiting for a standby. Register this as a log listener.
 
@@ -31,7 +31,7 @@ def close_if_unconfirmed(
         driver.terminate()
 
 
-async def wait_until_replicated(driver: "asyncpg.Connection[Any]", database: str) -> None:
+async def wait_until_replicated(driver: asyncpg.Connection[Any], database: str) -> None:
     """Wait until the synchronous standbys have every commit so far. Changes the connection's `statement_timeout`.
 
     The connection must have the listener `close_if_unconfirmed`.

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncpg
 from sqlalchemy import Connection, MetaData, NullPool, text
@@ -34,8 +34,6 @@ from dockyard.db.migration_runner import (
 )
 from dockyard.errors import StartupError
 from dockyard.telemetry.logs import get_logger
-
-T = TypeVar("T")
 
 # The lock timeout of each attempt. A statement that waits for a table lock blocks all later queries on that table, so
 # it gives up early. Some attempts wait longer, because autovacuum yields a table only after a second.
@@ -225,7 +223,7 @@ async def _find_restricted_role(url: str, owner_url: str) -> str:
 
 @asynccontextmanager
 async def _connect(url: str) -> AsyncIterator[AsyncConnection]:
-    async def connect() -> "asyncpg.Connection[Any]":
+    async def connect() -> asyncpg.Connection[Any]:
         settings = {"application_name": "dockyard-migrate"}
         driver = await postgres.connect(
             url, target_session_attrs="read-write", server_settings=settings
@@ -300,7 +298,7 @@ async def _upgrade(
     raise StartupError(f"{failure}; {await _describe_blockers(connection)}")
 
 
-async def _run_on_upgraded_schema(
+async def _run_on_upgraded_schema[T](
     url: str, directory: Path | None, work: Callable[[Connection, History], T]
 ) -> T:
     """Apply all migrations, call `work`, and roll back what can be rolled back."""

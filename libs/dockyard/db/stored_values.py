@@ -24,7 +24,7 @@ MAX_DIGESTS = 50_000
 IMMUTABLE_TYPES = frozenset({type(None), bool, int, str, date, datetime, UUID})
 
 # The reference is weak, because a task may outlive its session.
-_recorder: ContextVar["weakref.ref[DigestRecorder] | None"] = ContextVar(
+_recorder: ContextVar[weakref.ref[DigestRecorder] | None] = ContextVar(
     "digest recorder", default=None
 )
 
@@ -35,7 +35,7 @@ class ColumnSnapshot(NamedTuple):
     value: object
     digest: bytes | None = None
 
-    def matches(self, other: "ColumnSnapshot") -> bool:
+    def matches(self, other: ColumnSnapshot) -> bool:
         """Return whether both have the same stored value, also if that has no ordinary equality, like NaN."""
         if self.digest and other.digest:
             return self.digest == other.digest

@@ -16,11 +16,11 @@ TRANSACTION_END = re.compile(
     r"(?i)(^|;)\s*(COMMIT|END|ABORT|PREPARE\s+TRANSACTION|ROLLBACK(?!\s+(\w+\s+)?TO\b))\b"
 )
 
-_current: ContextVar["TransactionGuard | None"] = ContextVar("transaction guard", default=None)
+_current: ContextVar[TransactionGuard | None] = ContextVar("transaction guard", default=None)
 # The handlers that have started the current task. There are several if one calls a hook, such as `on_abort`.
-_handlers: ContextVar[tuple["_Handler", ...]] = ContextVar("handlers", default=())
+_handlers: ContextVar[tuple[_Handler, ...]] = ContextVar("handlers", default=())
 # The transaction in which `read_only_calls` was entered. A block around a command does not exempt its handler.
-_read_only_in: ContextVar["TransactionGuard | None"] = ContextVar("read-only calls", default=None)
+_read_only_in: ContextVar[TransactionGuard | None] = ContextVar("read-only calls", default=None)
 
 
 class TransactionGuard:

@@ -163,7 +163,7 @@ def _erase(
     try:
         payload = codec.decode(data) if is_binary else msgspec.json.decode(data)
         values = find_values(payload_type, codec.to_json(payload) if is_binary else payload, key)
-    except (InvalidRequestError, TypeError, msgspec.DecodeError):
+    except InvalidRequestError, TypeError, msgspec.DecodeError:
         return None  # A malformed message has no fields.
 
     values = [value for value in values if value.subject == subject]

@@ -1,6 +1,6 @@
 """The base class of event-sourced aggregates. It does no I/O, so domain modules can use it."""
 
-import inspect
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -15,7 +15,7 @@ from dockyard.eventsourcing.snapshots import SnapshotCodec
 from dockyard.eventsourcing.state_comparison import find_differences, read_state
 
 # The aggregates that the running handler has loaded, added or recorded events on, by their identity.
-_used_aggregates: ContextVar["dict[int, Aggregate] | None"] = ContextVar(
+_used_aggregates: ContextVar[dict[int, Aggregate] | None] = ContextVar(
     "used aggregates", default=None
 )
 
@@ -188,7 +188,7 @@ def _find_mutable_defaults(cls: type) -> Sequence[str]:
     """Return the mutable class attributes, except for a `ClassVar`. As in dataclasses, unhashable means mutable."""
     hints: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
-        hints.update(inspect.get_annotations(base))
+        hints.update(get_annotations(base, format=Format.FORWARDREF))
 
     mutable = []
     for key in dir(cls):

@@ -24,7 +24,7 @@ ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None
 
 
 async def project_next_events(
-    connection: Connection, checkpoint: "Checkpoint", apply: ProjectionHandler
+    connection: Connection, checkpoint: Checkpoint, apply: ProjectionHandler
 ) -> EventPage:
     """Read the events after the checkpoint, move it, and apply them. The caller's transaction does all, or nothing."""
     position = await checkpoint.lock(connection)

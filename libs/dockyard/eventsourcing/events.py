@@ -6,7 +6,7 @@ from datetime import datetime
 from functools import cached_property
 from itertools import count
 from types import MappingProxyType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -14,7 +14,8 @@ from dockyard.errors import InvalidRequestError
 from dockyard.payloads import Codec, contains_nul
 from dockyard.personal_data import MAX_KEY_BYTES, PersonalValue, clear_values, find_values
 
-E = TypeVar("E")
+# Domain modules load no OpenTelemetry.
+lazy from dockyard.telemetry.tracing import parse_trace_id
 
 Upcaster = Callable[[dict[str, Any]], dict[str, Any]]
 
@@ -30,7 +31,7 @@ class EventSchema:
     upcasters: Mapping[int, Upcaster] = field(default_factory=dict)
 
 
-def event(
+def event[E](
     name: str, *, version: int = 1, upcasters: Mapping[int, Upcaster] = MappingProxyType({})
 ) -> Callable[[type[E]], type[E]]:
     """Declare the name and schema version under which an event class is stored.
@@ -211,6 +212,4 @@ class RecordedEvent:
     @property
     def trace_id(self) -> str:
         """The id of the trace in which the event was recorded, or "" if there was none."""
-        from dockyard.telemetry.tracing import parse_trace_id  # noqa: PLC0415  (domain modules load no OpenTelemetry)
-
         return parse_trace_id(self.traceparent)

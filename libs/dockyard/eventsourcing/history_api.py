@@ -1,7 +1,7 @@
 """The admin REST API that shows an aggregate's events, and its state after each of them."""
 
-import inspect
 import json
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -92,7 +92,9 @@ def _replay(aggregate: Aggregate, events: Sequence[RecordedEvent]) -> Iterator[A
 def _read_state(aggregate: Aggregate) -> dict[str, Any]:
     """Copy the annotated attributes that have a value, and all others that `apply` has set, as JSON values."""
     annotated = (
-        name for cls in reversed(type(aggregate).__mro__) for name in inspect.get_annotations(cls)
+        name
+        for cls in reversed(type(aggregate).__mro__)
+        for name in get_annotations(cls, format=Format.FORWARDREF)
     )
     names = [
         name

@@ -1,7 +1,7 @@
 """Reconstruction of aggregates from their snapshots and stored events."""
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
@@ -11,12 +11,10 @@ from dockyard.eventsourcing.snapshots import SnapshotCodec
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.telemetry.logs import get_logger
 
-A = TypeVar("A", bound=Aggregate)
-
 log = get_logger(__name__)
 
 
-async def load_aggregates(
+async def load_aggregates[A: Aggregate](
     connection: Connection, cls: type[A], ids: Collection[str]
 ) -> dict[str, A | UnavailableError]:
     """Load the aggregates that exist, by id, in one query. An unreadable one maps to its error."""
@@ -56,7 +54,7 @@ async def _load_from_snapshots(
     return streams
 
 
-def restore(
+def restore[A: Aggregate](
     cls: type[A], events: Sequence[StoredEvent], state: Mapping[str, Any] | None = None
 ) -> A:
     """Build an aggregate from its events. With a snapshot's `state`, the first event is already applied.

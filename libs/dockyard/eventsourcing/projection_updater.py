@@ -10,7 +10,6 @@ import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from itertools import groupby
-from typing import TypeVar
 
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
@@ -48,8 +47,6 @@ from dockyard.process.failpoints import declare_failpoints, failpoint
 from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import child_span, mark_failed, restore_context, use_context
-
-T = TypeVar("T")
 
 # A failed event is retried without a limit. A stopped projection has only one, and everything waits for it.
 STOPPED_RETRY = RetryPolicy(first_delay_seconds=1.0, max_delay_seconds=10.0)
@@ -164,7 +161,7 @@ class ProjectionUpdater:
             )
         return None
 
-    async def _commit(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+    async def _commit[T](self, work: Callable[[Connection], Awaitable[T]]) -> T:
         async with self._database.transaction(is_background=True) as connection:
             if self._is_first_batch:
                 await connection.execute(self._statement(INSERT_CHECKPOINT), {"name": self._name})
@@ -183,7 +180,7 @@ class ProjectionUpdater:
         self._unrecorded.clear()
         return result
 
-    async def _commit_with_repeats(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+    async def _commit_with_repeats[T](self, work: Callable[[Connection], Awaitable[T]]) -> T:
         for _ in range(MAX_REPEATS):
             unrecorded_count = len(self._unrecorded)
             try:

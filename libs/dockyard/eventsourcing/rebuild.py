@@ -202,7 +202,7 @@ class ProjectionRebuilder:
                 is_done = await self._claim(database, attempt_id)
                 if not is_done:
                     is_done = await self._build(database, attempt_id, force)
-            except (InvalidSchemaNameError, UndefinedTableError):
+            except InvalidSchemaNameError, UndefinedTableError:
                 # A concurrent request with the same key has finished the rebuild, or a migration has changed a table.
                 # The next request reports the former, or starts again.
                 is_done = False

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.transaction_guard import forbid_inside_transaction
@@ -17,13 +17,12 @@ from dockyard.eventsourcing.watching import AggregateWatcher
 if TYPE_CHECKING:
     from dockyard.transaction import Transaction
 
-A = TypeVar("A", bound=Aggregate)
 
 # The most events that `follow` holds in memory.
 FOLLOW_PAGE_SIZE = 100
 
 
-class Repository(Generic[A]):
+class Repository[A: Aggregate]:
     """Read access to the aggregates of one class. Get one from `Service.repository`.
 
     Reads come from the event store, so they include every committed write. The returned aggregates are read-only; to
@@ -132,13 +131,13 @@ class Repository(Generic[A]):
                 return
             after_version = last_version
 
-    async def prefetch(self, tx: "Transaction", ids: Collection[str]) -> None:
+    async def prefetch(self, tx: Transaction, ids: Collection[str]) -> None:
         """Load many aggregates into a transaction with one query, so that `tx.load` needs none for them."""
         await tracking.prefetch(tx.unit, self._cls, ids)
 
     def on_event(
-        self, listener: Callable[["Transaction", A, Any], None]
-    ) -> Callable[["Transaction", A, Any], None]:
+        self, listener: Callable[[Transaction, A, Any], None]
+    ) -> Callable[[Transaction, A, Any], None]:
         """Call `listener(tx, aggregate, event)` for each new event, in the transaction that stores it.
 
         Use it to publish messages about the aggregate, whichever handler changed it. The event is already applied. For

@@ -5,8 +5,6 @@ control). Projections read all streams in one global order that never skips a co
 See docs/patterns/event-sourcing.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 

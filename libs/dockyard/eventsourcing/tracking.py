@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.inputs import copy_input
@@ -30,7 +30,6 @@ from dockyard.telemetry.logs import get_logger
 if TYPE_CHECKING:
     from dockyard.transaction import Transaction
 
-A = TypeVar("A", bound=Aggregate)
 
 EventListener = Callable[["Transaction", Any, Any], None]
 # Receives the aggregates whose events have committed, each with the version that was written.
@@ -72,7 +71,7 @@ class _Tracked:
         self.not_found: set[tuple[type[Aggregate], str]] = set()
 
 
-def add(tx: "Transaction", aggregate: Aggregate) -> None:
+def add(tx: Transaction, aggregate: Aggregate) -> None:
     """Track a new aggregate and the events that it has recorded so far. See `Transaction.add`."""
     cls = type(aggregate)
     aggregates = _get_tracked(tx.unit).aggregates
@@ -118,8 +117,8 @@ async def prefetch(unit: UnitOfWork, cls: type[Aggregate], ids: Collection[str])
         aggregates.update({(cls, key): aggregate for key, aggregate in loaded.items()})
 
 
-async def load(
-    tx: "Transaction", cls: type[A], aggregate_id: str, expected_version: int | None
+async def load[A: Aggregate](
+    tx: Transaction, cls: type[A], aggregate_id: str, expected_version: int | None
 ) -> A:
     """Return the unit's instance of an aggregate, whose new events belong to `tx`. See `Transaction.load`."""
     await prefetch(tx.unit, cls, [aggregate_id])
@@ -139,7 +138,7 @@ async def load(
     return aggregate
 
 
-async def _replace_damaged(unit: UnitOfWork, damaged: A) -> A:
+async def _replace_damaged[A: Aggregate](unit: UnitOfWork, damaged: A) -> A:
     """Replace an aggregate whose `apply` has raised with one that is built from its stored and buffered events."""
     cls = type(damaged)
     tracked = _get_tracked(unit)
@@ -179,18 +178,18 @@ def _get_tracked(unit: UnitOfWork) -> _Tracked:
     return tracked
 
 
-def _on_record(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
+def _on_record(tx: Transaction, aggregate: Aggregate, event: object) -> None:
     _buffer(tx, aggregate)
     _notify(tx, aggregate, event)
 
 
-def _notify(tx: "Transaction", aggregate: Aggregate, event: object) -> None:
+def _notify(tx: Transaction, aggregate: Aggregate, event: object) -> None:
     listeners = tx.unit.context.get(Listeners)
     for listener in listeners.on_event.get(type(aggregate), ()):
         listener(tx, aggregate, copy_input(event))
 
 
-def _buffer(tx: "Transaction", aggregate: Aggregate) -> None:
+def _buffer(tx: Transaction, aggregate: Aggregate) -> None:
     """Keep an aggregate's pending events, and a snapshot if one is due, for the unit's next flush."""
     cls = type(aggregate)
     pending = take_pending(aggregate)

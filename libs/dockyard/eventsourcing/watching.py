@@ -4,15 +4,12 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.watcher import Watcher
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of, is_damaged, make_read_only
 from dockyard.eventsourcing.loading import load_aggregates
-
-A = TypeVar("A", bound=Aggregate)
 
 # How many changed aggregates a replica remembers, and for how long. A request starts to wait within milliseconds of its
 # write. An erasure does not change an aggregate's version, so it waits until the remembered states have expired.
@@ -22,7 +19,7 @@ RECENT_SECONDS = 0.5
 RELOAD_TIMEOUT_SECONDS = 1.0
 
 
-class AggregateWatcher(Generic[A]):
+class AggregateWatcher[A: Aggregate]:
     """The requests that wait for aggregates of one class, and the newest known states of recently changed ones."""
 
     def __init__(

@@ -37,7 +37,7 @@ ANONYMOUS_SHARE = 1 / 3
 ServicerContext = grpc.aio.ServicerContext[Any, Any]
 
 # gRPC passes no `ServicerContext` to a serializer, but runs it in the call's task.
-_current_call: ContextVar["CallMemory"] = ContextVar("grpc_call_memory")
+_current_call: ContextVar[CallMemory] = ContextVar("grpc_call_memory")
 
 
 class GrpcMemoryLimiter:
@@ -96,7 +96,7 @@ class GrpcMemoryLimiter:
         call_bytes: int,
         *,
         is_client_stream: bool,
-    ) -> "CallMemory":
+    ) -> CallMemory:
         """Count the current task's call until gRPC has sent its status, or raise `OverloadedError`."""
         if caller is None:
             group = self._anonymous

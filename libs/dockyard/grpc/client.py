@@ -3,7 +3,7 @@
 import math
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import grpc
 from opentelemetry import baggage, propagate
@@ -29,8 +29,6 @@ MIN_LOOKUP_INTERVAL_MS = 1_000
 # No server has this method, so a call to it has no effect even if the channel has just connected.
 MISSING_METHOD = "/dockyard.Connection/Probe"
 PROBE_TIMEOUT_SECONDS = 1.0
-
-R = TypeVar("R")
 
 
 def create_channel(
@@ -131,7 +129,7 @@ async def _describe_connection_failure(channel: grpc.aio.Channel) -> str:
     return "the last attempt to connect has failed"
 
 
-async def call_unary(
+async def call_unary[R](
     method: Callable[..., Awaitable[R]],
     request: Any,
     timeout_seconds: float,

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import grpc
 from google.protobuf import any_pb2, duration
@@ -99,8 +99,6 @@ REFUSALS = frozenset(
 # The key in `ErrorInfo.metadata` that holds the wire name of the error's class.
 KIND_KEY = "kind"
 
-M = TypeVar("M", bound=Message)
-
 
 def find_wire_kind(error: DockyardError) -> WireKind:
     """Return the wire name and the status code of an error's nearest base class in `WIRE_KINDS`."""
@@ -195,7 +193,7 @@ def _parse_details(error: grpc.aio.AioRpcError) -> Sequence[any_pb2.Any]:
     return ()
 
 
-def _unpack_first(details: Sequence[any_pb2.Any], message: M) -> M | None:
+def _unpack_first[M: Message](details: Sequence[any_pb2.Any], message: M) -> M | None:
     """Unpack the first gRPC error detail of the same type as `message` into it and return it, or else None."""
     for detail in details:
         with suppress(DecodeError):

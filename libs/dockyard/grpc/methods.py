@@ -109,7 +109,7 @@ class ServedMethod:
     def __init__(
         self,
         name: str,
-        handler: "grpc.RpcMethodHandler[Any, Any]",
+        handler: grpc.RpcMethodHandler[Any, Any],
         authorise: Authoriser,
         limits: ServerLimits,
     ) -> None:
@@ -129,7 +129,7 @@ class ServedMethod:
         self._shutdown = limits.at_stop if name in STANDARD_STREAMS else limits.after_drain
         self._duration = metrics.GRPC_DURATION_SECONDS.labels(name)
 
-    def create_handler(self) -> "grpc.RpcMethodHandler[Any, Any]":
+    def create_handler(self) -> grpc.RpcMethodHandler[Any, Any]:
         """Return the handler that gRPC calls instead of the servicer's.
 
         gRPC reads a single request before it calls the handler, but leaves a stream of requests to the handler. The two

@@ -97,7 +97,7 @@ class GrpcCommandMultiplexer:
             loop.call_at(sent_at + max(timeout_seconds, late_timeout_seconds), _time_out, future)
         return batch.results, batch.responded_at_unix_ms
 
-    def _next_stream(self) -> "_MultiplexedStream":
+    def _next_stream(self) -> _MultiplexedStream:
         now = asyncio.get_running_loop().time()
         while self._streams and self._should_retire(self._streams[0], now):
             self._retired.append(self._streams.popleft())
@@ -111,10 +111,10 @@ class GrpcCommandMultiplexer:
         self._streams.rotate(-1)
         return self._streams[-1]
 
-    def _should_retire(self, stream: "_MultiplexedStream", now: float) -> bool:
+    def _should_retire(self, stream: _MultiplexedStream, now: float) -> bool:
         return now >= stream.expires_at and len(self._retired) < MAX_RETIRED_STREAMS
 
-    def _remove(self, stream: "_MultiplexedStream") -> None:
+    def _remove(self, stream: _MultiplexedStream) -> None:
         """Release a stream that has ended. While one of its calls exists, even a closed channel keeps reconnecting."""
         if stream in self._retired:
             self._retired.remove(stream)
@@ -154,7 +154,7 @@ class _MultiplexedStream:
     """
 
     def __init__(
-        self, call: Any, expires_at: float, on_end: Callable[["_MultiplexedStream"], None]
+        self, call: Any, expires_at: float, on_end: Callable[[_MultiplexedStream], None]
     ) -> None:
         self._call = call
         self.expires_at = expires_at
@@ -235,7 +235,7 @@ class _MultiplexedStream:
                 self._handle_response(response)
         except grpc.aio.AioRpcError as error:
             failure = _translate_error(error, has_responded=has_responded)
-        except (grpc.aio.UsageError, asyncio.CancelledError):
+        except grpc.aio.UsageError, asyncio.CancelledError:
             pass  # This process closed the channel.
         finally:
             self._on_end(self)
@@ -275,7 +275,7 @@ class _MultiplexedStream:
             batch.done.set_result(None)
 
 
-def _time_out(future: "asyncio.Future[Any]") -> None:
+def _time_out(future: asyncio.Future[Any]) -> None:
     """Fail the future of a slow command with a "request-in-progress" error, unless its result has arrived."""
     if not future.done():
         error = InDoubtError(

@@ -3,19 +3,17 @@
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.descriptor import Descriptor, EnumDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.timestamp_pb2 import Timestamp
 
-M = TypeVar("M", bound=Message)
-
 Converter = Callable[[Any], Any]
 
 
-def to_message(message_type: type[M], source: object = None, **overrides: Any) -> M:
+def to_message[M: Message](message_type: type[M], source: object = None, **overrides: Any) -> M:
     """Build a protobuf message from the attributes of `source` that have the same names as its fields.
 
     Example:

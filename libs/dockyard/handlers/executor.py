@@ -23,7 +23,6 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import nullcontext
 from contextvars import Context
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 import tenacity
 from opentelemetry import context as otel_context
@@ -60,12 +59,11 @@ from dockyard.process import progress
 from dockyard.request.metadata import current_request
 from dockyard.telemetry.tracing import use_context
 
-ItemT = TypeVar("ItemT")
-OutcomeT = TypeVar("OutcomeT")
-
 # Claims the keys of some invocations, runs their handlers and stores their results, and returns one outcome for each.
 # Examples are `CommandHandler._run` and `ActionHandler._run`.
-TransactionBody = Callable[[UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]]
+type TransactionBody[ItemT, OutcomeT] = Callable[
+    [UnitOfWork, Sequence[ItemT]], Awaitable[Sequence[OutcomeT]]
+]
 
 MAX_QUEUE_SIZE = 4096
 # The shares of the caller's time within which an invocation must begin, and after which it stops waiting for a lock.
@@ -79,7 +77,7 @@ MAX_KEPT_SETBACKS = 1024
 SHORTEN_LOCK_TIMEOUT = f"SET LOCAL lock_timeout = {ceil_ms(SHORT_LOCK_TIMEOUT_SECONDS)}"
 
 
-class Executor(Generic[ItemT, OutcomeT]):
+class Executor[ItemT, OutcomeT]:
     """The runner of one handler's invocations. By default, they run concurrently.
 
     Args:
@@ -358,7 +356,7 @@ class Executor(Generic[ItemT, OutcomeT]):
         if len(self._tasks) >= MAX_QUEUE_SIZE:
             raise queue_full_error(self._name, MAX_QUEUE_SIZE)
 
-    def _forget(self, task: "asyncio.Task[OutcomeT]") -> None:
+    def _forget(self, task: asyncio.Task[OutcomeT]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()  # If the caller has gone, asyncio would log the error.

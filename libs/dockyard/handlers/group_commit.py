@@ -6,7 +6,6 @@ The rules for sharing a session are in `dockyard.db.group_session`.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic, TypeVar
 
 from dockyard.batching.batcher import Batcher, LingerPolicy
 from dockyard.batching.group_timing import GroupTiming
@@ -17,13 +16,10 @@ from dockyard.handlers.ticket import Ticket
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
 
-ItemT = TypeVar("ItemT")
-OutcomeT = TypeVar("OutcomeT")
-
 log = get_logger(__name__)
 
 
-class GroupCommit(Generic[ItemT, OutcomeT]):
+class GroupCommit[ItemT, OutcomeT]:
     """The runner of one handler's groups, one at a time. `Executor` documents the arguments.
 
     Attributes:

@@ -23,7 +23,7 @@ class HandlerTimer:
         on_timeout: Called with this timer when the time is over.
     """
 
-    def __init__(self, limit: TimeLimit, on_timeout: Callable[["HandlerTimer"], None]) -> None:
+    def __init__(self, limit: TimeLimit, on_timeout: Callable[[HandlerTimer], None]) -> None:
         self.seconds = limit.timeout_seconds
         self._limit = limit
         self._on_timeout = on_timeout

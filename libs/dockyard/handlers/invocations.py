@@ -4,20 +4,18 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from contextvars import copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.context.unit_of_work import UnitOfWork
 from dockyard.db.group_session import GroupSession
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
 from dockyard.handlers.watchdog import Invocation, Watchdog
 
-R = TypeVar("R")
-
 # Loads the rows for the invocations in a slice into the session, and returns them: a session has only weak references.
 RowLoader = Callable[[slice], Awaitable[object]]
 
 
-async def invoke_handlers(
+async def invoke_handlers[R](
     unit: UnitOfWork, invocations: Sequence[Invocation[R]], prefetch: RowLoader | None = None
 ) -> list[R | DockyardError]:
     """Invoke the handlers in order, and return each result or refusal, such as a `RejectedError` or a `NotFoundError`.

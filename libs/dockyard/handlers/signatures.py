@@ -1,6 +1,7 @@
 """Checks of an application's function where it is declared, so that a mistake does not wait for an invocation."""
 
 import inspect
+from annotationlib import Format, ForwardRef
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
@@ -103,15 +104,18 @@ def _check_parameters(
 
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
     """Return the signature of a decorator's wrapper, or that of the wrapped function if the wrapper takes `*args`."""
-    own = inspect.signature(function, follow_wrapped=False)
+    own = inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
     passes_on = any(
         parameter.kind is parameter.VAR_POSITIONAL for parameter in own.parameters.values()
     )
-    return inspect.signature(function) if passes_on else own
+    return inspect.signature(function, annotation_format=Format.FORWARDREF) if passes_on else own
 
 
 def _type_name(annotation: object) -> str:
     """Return the name of a class. Types are compared by name, because an annotation may be a string."""
+    if isinstance(annotation, ForwardRef):
+        annotation = annotation.__forward_arg__
+
     name = annotation if isinstance(annotation, str) else getattr(annotation, "__name__", "")
     qualified_name = name.partition("[")[0]
     return qualified_name.rpartition(".")[2]

@@ -3,21 +3,18 @@
 import asyncio
 import math
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from dockyard.batching.batcher import MONOTONIC, expired_in_queue_error
 from dockyard.errors import QUEUE_TIMEOUT, DockyardError, OverloadedError
 from dockyard.handlers.setbacks import Setbacks
 from dockyard.request.metadata import RequestMetadata
 
-ItemT = TypeVar("ItemT")
-
 # The shortest wait for another turn, after a failed group or a locked row.
 MIN_REQUEUE_SECONDS = 0.1
 
 
 @dataclass(slots=True, eq=False)
-class Ticket(Generic[ItemT]):
+class Ticket[ItemT]:
     """A submitted invocation, which is either queued or running.
 
     It is queued until it has a connection, and again before each repeat. Only while it is queued

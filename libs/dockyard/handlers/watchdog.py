@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from dockyard.batching.batcher import MONOTONIC
 from dockyard.db.connection import Connection
@@ -36,8 +36,6 @@ from dockyard.settings import ServiceSettings
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import leave_polling
 
-R = TypeVar("R")
-
 # How long a cancelled handler may take to clean up, which includes cancelling its statement at the server.
 CLEAN_UP_SECONDS = 0.25
 # The details of a `HandlerTimeoutError` if the limit was the database's, on an idle transaction.
@@ -51,7 +49,7 @@ class HandlerAbortedError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Invocation(Generic[R]):
+class Invocation[R]:
     """One execution of an application's function.
 
     Attributes:
@@ -109,7 +107,7 @@ class Watchdog:
         self._variables: Context | None = None
         self._timer: HandlerTimer | None = None
 
-    async def run(self, work: Coroutine[Any, Any, R]) -> R:
+    async def run[R](self, work: Coroutine[Any, Any, R]) -> R:
         """Run `work`, which uses `invoke`, in a new task, and return its result.
 
         Raises:
@@ -135,7 +133,7 @@ class Watchdog:
                 raise
             raise HandlerAbortedError(f"{self._name} raised {type(error).__name__}") from error
 
-    async def invoke(self, invocation: Invocation[R]) -> R:
+    async def invoke[R](self, invocation: Invocation[R]) -> R:
         """Invoke one handler in a task of its own. Only the `work` that was passed to `run` may use this."""
         self._name = invocation.name
         seconds = invocation.timeout_seconds or self._settings.handler_timeout_seconds
@@ -175,7 +173,7 @@ class Watchdog:
         if not self._timed_out.done():
             self._timed_out.set_result(_MissedLimit(seconds))
 
-    def _time_out_handler(self, handler: "asyncio.Task[Any]", timer: HandlerTimer) -> None:
+    def _time_out_handler(self, handler: asyncio.Task[Any], timer: HandlerTimer) -> None:
         if self._timed_out.done() or handler.done():
             return
 
@@ -183,7 +181,7 @@ class Watchdog:
         stack = "".join(frames.format())
         self._timed_out.set_result(_MissedLimit(timer.seconds, stack, timer.is_cut_short))
 
-    async def _supervise(self, task: "asyncio.Task[Any]") -> None:
+    async def _supervise(self, task: asyncio.Task[Any]) -> None:
         """Wait for the task to end. If a time limit comes first, raise the error that names the cause."""
         endings: list[asyncio.Future[Any]] = [task, self._timed_out]
         connection = self._connection
@@ -198,7 +196,7 @@ class Watchdog:
             raise await self._report_timeout(self._timed_out.result())
 
     async def _watch_transaction(
-        self, connection: Connection, endings: list["asyncio.Future[Any]"]
+        self, connection: Connection, endings: list[asyncio.Future[Any]]
     ) -> None:
         """Keep the transaction alive until one of `endings`. If that takes a while, also watch for lock waits."""
         connection.forget_pauses()
@@ -273,7 +271,7 @@ class Watchdog:
         variables = self._variables.copy() if self._variables is not None else copy_context()
         variables.run(log.error, message, extra=extra)
 
-    async def _abandon(self, task: "asyncio.Task[Any]") -> None:
+    async def _abandon(self, task: asyncio.Task[Any]) -> None:
         if self._connection is None:
             task.cancel()
             await asyncio.wait([task], timeout=CLEAN_UP_SECONDS)
@@ -281,7 +279,7 @@ class Watchdog:
             await self._connection.interrupt(task, CLEAN_UP_SECONDS)
 
 
-async def run_handler(
+async def run_handler[R](
     settings: ServiceSettings, connection: Connection | None, invocation: Invocation[R]
 ) -> R:
     """Invoke one handler in a task of its own, and return its result. See `Watchdog` for the arguments and errors."""
@@ -289,7 +287,7 @@ async def run_handler(
     return await watchdog.run(watchdog.invoke(invocation))
 
 
-async def _invoke(invocation: Invocation[R], connection: Connection | None) -> R:
+async def _invoke[R](invocation: Invocation[R], connection: Connection | None) -> R:
     guard = nullcontext() if connection is None else connection.guard.inside_handler()
 
     try:
@@ -336,13 +334,13 @@ def _lock_wait_error(name: str) -> LockTimeoutError:
     )
 
 
-def _has_lost(connection: Connection, task: "asyncio.Task[Any]") -> bool:
+def _has_lost(connection: Connection, task: asyncio.Task[Any]) -> bool:
     """Return whether a task that has ended has lost its connection. The driver may not have closed that yet."""
     error = None if task.cancelled() else task.exception()
     return connection.is_closed or (error is not None and is_connection_lost(error))
 
 
-def _ignore_error(task: "asyncio.Task[Any]") -> None:
+def _ignore_error(task: asyncio.Task[Any]) -> None:
     """Keep asyncio from logging a task's error, which is expected after a timeout."""
     if not task.cancelled():
         task.exception()

@@ -373,7 +373,7 @@ class _MetadataAndMetricsMiddleware:
             _record_metrics(scope, route.find(scope), status, seconds)
 
     async def _serve(
-        self, scope: Scope, receive: Receive, response: ResponseProgress, route: "_RouteLabel"
+        self, scope: Scope, receive: Receive, response: ResponseProgress, route: _RouteLabel
     ) -> None:
         """Run the ASGI application for one request, log its unhandled error, and leave its status in `response`."""
         span = trace.get_current_span()

@@ -122,7 +122,7 @@ class MeteredConnection(asyncio.Protocol):
     def __init__(
         self,
         limiter: HttpConnectionLimiter,
-        create_protocol: Callable[["MeteredConnection"], asyncio.Protocol],
+        create_protocol: Callable[[MeteredConnection], asyncio.Protocol],
     ) -> None:
         self._limiter = limiter
         self._protocol: asyncio.Protocol | None = create_protocol(self)

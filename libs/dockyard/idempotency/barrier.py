@@ -12,8 +12,6 @@ compensation for it relies on the service's own records.
 See docs/patterns/idempotency.md and docs/explanation/guarantees.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 

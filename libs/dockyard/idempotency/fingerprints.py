@@ -50,7 +50,7 @@ class Fingerprint(msgspec.Struct, frozen=True):
         shares_digest = not set(_split(stored)).isdisjoint(_split(self.stored))
         return shares_digest or stored == self.stored
 
-    def prefixed(self, prefix: bytes) -> "Fingerprint":
+    def prefixed(self, prefix: bytes) -> Fingerprint:
         """Return the fingerprint of this request together with further content that must be equal."""
         digests = (hashlib.sha256(prefix + digest).digest() for digest in _split(self.stored))
         return Fingerprint(b"".join(digests))

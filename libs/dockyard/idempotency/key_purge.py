@@ -110,7 +110,7 @@ class KeyPurge:
         self._seconds = context.settings.idempotency_key_retention_days * SECONDS_PER_DAY
         self._scanned_until = EPOCH
 
-    async def steps(self) -> AsyncGenerator[int, None]:
+    async def steps(self) -> AsyncGenerator[int]:
         """Delete the keys in batches, and yield the number of records in each."""
         values = {
             "seconds": self._seconds,
@@ -160,7 +160,7 @@ class KeyPurge:
         try:
             async with open_unit(self._context) as unit:
                 verdicts = await self.hooks[command](unit, [payload for _, payload in results])
-        except (UnavailableError, InDoubtError):
+        except UnavailableError, InDoubtError:
             raise
         except Exception:  # A hook may raise anything.
             if len(results) == 1:
@@ -202,7 +202,7 @@ class ActionKeyPurge:
         self._seconds = days * SECONDS_PER_DAY
         self._scanned_until = EPOCH
 
-    async def steps(self) -> AsyncGenerator[int, None]:
+    async def steps(self) -> AsyncGenerator[int]:
         """Delete the records in batches, and yield the number of steps in each."""
         values = {"seconds": self._seconds, "limit": MAX_BATCH_SIZE, "actions": list(self.actions)}
         after: datetime | None = self._scanned_until

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -39,8 +39,6 @@ from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.payloads import Codec, check_size, to_safe_text
 from dockyard.request.metadata import FailedAttempt
 
-T = TypeVar("T")
-
 
 class PendingAnswer(msgspec.Struct, frozen=True):
     """The time and the message with which an outside system first answered that it decides later."""
@@ -73,7 +71,7 @@ class StoredResult(msgspec.Struct, frozen=True, omit_defaults=True):
     pending: PendingAnswer | None = None
 
     @classmethod
-    def decode(cls, data: bytes) -> "StoredResult":
+    def decode(cls, data: bytes) -> StoredResult:
         """Parse the `result` column of an idempotency record."""
         return msgspec.json.decode(data, type=cls)
 
@@ -102,9 +100,6 @@ class Keyed(Protocol):
         """The key and the hash of the request. Without it, the handler always runs."""
 
 
-KeyedT = TypeVar("KeyedT", bound=Keyed)
-
-
 def is_rejection(error: DockyardError) -> bool:
     """Return whether an error is a `RejectedError`."""
     return isinstance(error, RejectedError)
@@ -124,12 +119,12 @@ class NewInvocation:
 
 
 # Decides from the barrier's verdicts what each request needs: an invocation, or only a response.
-Planner = Callable[
+type Planner[KeyedT: Keyed] = Callable[
     [Mapping[KeyedT, BarrierVerdict]], Awaitable[Mapping[KeyedT, NewInvocation | Outcome]]
 ]
 
 
-async def run_once(
+async def run_once[KeyedT: Keyed](
     unit: UnitOfWork,
     requests: Sequence[KeyedT],
     plan: Planner[KeyedT],
@@ -181,7 +176,7 @@ async def run_once(
     return {request: outcomes[request] for request in requests}
 
 
-def encode_result(name: str, result: T, codec: Codec[T]) -> StoredResult:
+def encode_result[T](name: str, result: T, codec: Codec[T]) -> StoredResult:
     """Encode what the handler `name` has returned. Raises `TypeError` if a retry could not be given that result."""
     if not isinstance(result, codec.type):
         raise TypeError(f"{name} must return {codec.name}, but returned {type(result).__name__}")
@@ -214,7 +209,7 @@ def from_outcome(outcome: Outcome, codec: Codec[Any]) -> Any:
     return None if outcome.payload is None else codec.receive(outcome.payload)
 
 
-def to_result(outcome: Outcome, codec: Codec[T]) -> T | None:
+def to_result[T](outcome: Outcome, codec: Codec[T]) -> T | None:
     """Return the typed result of a committed outcome, or raise its rejection or error.
 
     Raises:

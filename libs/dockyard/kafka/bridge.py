@@ -4,7 +4,7 @@ import inspect
 import re
 from collections.abc import Callable
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import StartupError, check_timeout
@@ -19,10 +19,8 @@ from dockyard.personal_data import find_marks
 from dockyard.service.service import Service
 from dockyard.settings import load_settings
 
-if TYPE_CHECKING:
-    from dockyard.kafka.client import KafkaWriter
-
-HandlerT = TypeVar("HandlerT", bound=MessageHandler)
+# Tools import a service without the extra `kafka`.
+lazy from dockyard.kafka.client import KafkaReader, KafkaWriter, check_settings
 
 
 class KafkaBridge:
@@ -82,7 +80,7 @@ class KafkaBridge:
             record = to_record(delivery, public, self._settings().namespace)
             await writer().send(to, record)
 
-    def subscribe(
+    def subscribe[HandlerT: MessageHandler](
         self,
         topic: str,
         value_type: type,
@@ -137,8 +135,6 @@ class KafkaBridge:
                 "the Kafka bridge needs a client library: install the extra `dockyard[kafka]`"
             )
 
-        from dockyard.kafka.client import KafkaReader, check_settings  # noqa: PLC0415  (tools work without the extra)
-
         check_settings(self._settings())
         for topic, handlers in self._imports.items():
             settings = self._settings()
@@ -146,9 +142,7 @@ class KafkaBridge:
             reader = KafkaReader(settings, importer, context.clock)
             context.add_poller(reader.run)
 
-    def _open_writer(self, context: FrameworkContext) -> "KafkaWriter":
-        from dockyard.kafka.client import KafkaWriter  # noqa: PLC0415  (as in `_start`)
-
+    def _open_writer(self, context: FrameworkContext) -> KafkaWriter:
         return KafkaWriter(self._settings(), context)
 
 

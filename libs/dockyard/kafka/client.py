@@ -253,7 +253,8 @@ class KafkaReader:
         topics = TopicCollection([self._importer.topic])
         futures = self._admin.describe_topics(topics, request_timeout=REQUEST_TIMEOUT_SECONDS)
         (future,) = futures.values()
-        return await asyncio.wrap_future(future)
+        description: TopicDescription = await asyncio.wrap_future(future)
+        return description
 
     async def _find_start(self, topic: TopicDescription) -> Mapping[int, int]:
         start = OffsetSpec.latest() if self._importer.skip_existing else OffsetSpec.earliest()
@@ -276,6 +277,6 @@ class KafkaReader:
 def _read_record(message: Message) -> KafkaRecord:
     try:
         return KafkaRecord(message.key(), message.value(), dict(message.headers() or ()))
-    except (UnicodeDecodeError, SystemError):
+    except UnicodeDecodeError, SystemError:
         # The client's C code reports a `UnicodeDecodeError` as a `SystemError`.
         return KafkaRecord(message.key(), message.value(), None)

@@ -2,7 +2,7 @@
 
 import hashlib
 from dataclasses import dataclass
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from google.protobuf.message import Message
@@ -10,8 +10,6 @@ from google.protobuf.message import Message
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.external_subscriber import Delivery
 from dockyard.payloads import codec_for, to_safe_text
-
-T = TypeVar("T")
 
 # Kafka's default limit for a batch of records. A compressed value can be much larger.
 MAX_VALUE_BYTES = 1024 * 1024
@@ -24,7 +22,7 @@ PROBLEM = ""
 
 
 @dataclass(frozen=True, slots=True)
-class KafkaMessage(Generic[T]):
+class KafkaMessage[T]:
     """An imported record.
 
     Attributes:
@@ -110,7 +108,7 @@ def to_delivery(record: KafkaRecord, topic: str, stream: str, offset: int) -> De
     )
 
 
-def to_message(delivery: DeliveredEvent, value: T) -> KafkaMessage[T]:
+def to_message[T](delivery: DeliveredEvent, value: T) -> KafkaMessage[T]:
     """Build the message for a handler from the result of `to_delivery`."""
     has_key = delivery.subject != _position(delivery.stream, delivery.number)
     return KafkaMessage(value, delivery.subject if has_key else "", delivery.id, delivery.source)

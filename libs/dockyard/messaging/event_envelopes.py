@@ -68,7 +68,7 @@ class DeliveredEvent(msgspec.Struct, frozen=True):
         """The time from now until the event expires. It is negative afterwards."""
         return self.expires_at - asyncio.get_running_loop().time()
 
-    def expire_in(self, seconds: float) -> "DeliveredEvent":
+    def expire_in(self, seconds: float) -> DeliveredEvent:
         """Return a copy that expires this long from now."""
         return msgspec.structs.replace(self, expires_at=asyncio.get_running_loop().time() + seconds)
 

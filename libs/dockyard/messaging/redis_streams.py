@@ -133,7 +133,7 @@ class RedisStreamsBroker:
         self._group_prefix = GROUP_PREFIX.format(namespace)
 
     @classmethod
-    def open(cls, url: str, namespace: str, consumers: int = 0) -> "RedisStreamsBroker":
+    def open(cls, url: str, namespace: str, consumers: int = 0) -> RedisStreamsBroker:
         """Create a Redis Streams broker that connects on first use, with one more connection for each consumer.
 
         Raises:
@@ -393,7 +393,7 @@ class RedisStreamsBroker:
         """
         try:
             yield
-        except (StartupError, UnavailableError):
+        except StartupError, UnavailableError:
             raise
         except Exception as error:
             self.failed_at = asyncio.get_running_loop().time()

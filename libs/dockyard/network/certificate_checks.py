@@ -47,7 +47,7 @@ def _parse_certificates(path: Path, pem: bytes) -> list[x509.Certificate]:
 def _check_key(directory: Path, certificate: x509.Certificate, pem: bytes) -> None:
     try:
         matches = load_pem_private_key(pem, password=None).public_key() == certificate.public_key()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise StartupError(
             f"{directory / KEY_FILE} is not an unencrypted PEM private key: replace the file"
         ) from None
@@ -60,6 +60,6 @@ def _check_key(directory: Path, certificate: x509.Certificate, pem: bytes) -> No
 def _is_issuer(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True

@@ -12,6 +12,9 @@ from pathlib import Path
 from dockyard.errors import StartupError
 from dockyard.telemetry.logs import get_logger
 
+# `cryptography` takes about 9 MiB, which a process without TLS does not need.
+lazy from dockyard.network.certificate_checks import validate_certificates
+
 # The certificate chain, its private key and the trusted CAs, named as in a Kubernetes `kubernetes.io/tls` Secret.
 CERT_FILE = "tls.crt"
 KEY_FILE = "tls.key"
@@ -113,9 +116,6 @@ def load_credentials(directory: Path) -> TlsCredentials:
     """
     paths = [directory / name for name in (CERT_FILE, KEY_FILE, CA_FILE)]
     chain, key, ca_bundle = (_read_file(path) for path in paths)
-
-    # Imported late, because `cryptography` takes about 9 MiB that a process without TLS does not need.
-    from dockyard.network.certificate_checks import validate_certificates  # noqa: PLC0415
 
     validate_certificates(directory, chain, key, ca_bundle)
 

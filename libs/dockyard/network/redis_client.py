@@ -86,7 +86,7 @@ def open_redis(
             _check_url(url)
             pool = _MaxAgeRedisConnectionPool.from_url(url, **options)
         pool.make_connection()  # type: ignore[no-untyped-call]  # Validates the TLS options without connecting.
-    except (ValueError, TypeError, exceptions.RedisError):
+    except ValueError, TypeError, exceptions.RedisError:
         raise StartupError(
             f"the Redis URL is malformed or has an invalid option: use {URL_FORMS}"
         ) from None
@@ -135,7 +135,7 @@ def _create_sentinel_pool(
         "socket_connect_timeout": options["socket_connect_timeout"],
         "retry": options["retry"],
     }
-    sentinel = redis_sentinel.DiagnosingSentinel(url.sentinels, sentinel_kwargs=sentinel_options)  # type: ignore[no-untyped-call]
+    sentinel = redis_sentinel.DiagnosingSentinel(url.sentinels, sentinel_kwargs=sentinel_options)
 
     return _SentinelPool(
         service_name=url.primary_name,

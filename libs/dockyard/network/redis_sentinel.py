@@ -32,7 +32,7 @@ class SentinelUrl:
     server_url: str = field(repr=False)
 
     @classmethod
-    def parse(cls, url: str) -> "SentinelUrl":
+    def parse(cls, url: str) -> SentinelUrl:
         """Split a `redis+sentinel://` or `rediss+sentinel://` URL, or raise `ValueError` if it is malformed."""
         parts = urlsplit(url)
         login, at, hosts = parts.netloc.rpartition("@")

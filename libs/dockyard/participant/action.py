@@ -3,20 +3,17 @@
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from dockyard.errors import check_timeout
 from dockyard.payloads import Codec
 from dockyard.personal_data import refuse_personal_data
 
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-
 # Names become step names, which must not contain dots or colons.
 NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,64}")
 
 
-class Action(Generic[RequestT, ResultT]):
+class Action[RequestT, ResultT]:
     """The contract of an operation that a service performs as one step of a distributed transaction.
 
     Declare it in a module that both sides import. The participant implements it with `Service.action`, and a
@@ -65,7 +62,7 @@ class Action(Generic[RequestT, ResultT]):
 
     @overload
     def __init__(
-        self: "Action[RequestT, None]",
+        self: Action[RequestT, None],
         participant: str,
         name: str,
         *,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import Context as Variables
 from contextvars import copy_context
 from dataclasses import InitVar, dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from opentelemetry.context import Context, get_current
 
@@ -45,7 +45,6 @@ SPAN_VERBS = {
 # Commands with their outcomes: the action's result, None, a `RejectedError`, or first a `PendingError`.
 RecordedOutcomes = Sequence[tuple[BarrierKey, Any]]
 OutcomeListener = Callable[[UnitOfWork, RecordedOutcomes], Awaitable[None]]
-R = TypeVar("R")
 
 
 @dataclass(slots=True, eq=False)
@@ -128,7 +127,7 @@ class ActionCommand:
         """The transaction id and the step, which an action shares with its confirm and its compensation."""
         return self.transaction_id, self.step
 
-    def build_invocation(
+    def build_invocation[R](
         self,
         unit: UnitOfWork,
         name: str,

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from functools import partial
-from typing import Any, TypeGuard, TypeVar
+from typing import Any, TypeGuard
 
 from dockyard.commands.command_handler import PrefetchFunction
 from dockyard.context.framework_context import FrameworkContext
@@ -48,11 +48,8 @@ from dockyard.participant.two_phase import TwoPhaseResource
 from dockyard.payloads import contains_nul
 from dockyard.transaction import Transaction
 
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-
-RequestHandler = Callable[[Transaction, RequestT], Awaitable[ResultT]]
-ResultHandler = Callable[[Transaction, ResultT], Awaitable[None]]
+type RequestHandler[RequestT, ResultT] = Callable[[Transaction, RequestT], Awaitable[ResultT]]
+type ResultHandler[ResultT] = Callable[[Transaction, ResultT], Awaitable[None]]
 
 SELECT_STEP_RESULTS = text_with_hidden_arrays(
     """
@@ -83,7 +80,7 @@ class Phase(StrEnum):
     COMPENSATE = "compensate"
 
 
-class ActionHandler(RegisteredAction[RequestT, ResultT]):
+class ActionHandler[RequestT, ResultT](RegisteredAction[RequestT, ResultT]):
     """An action that was declared with `Service.action`. Its decorators add the compensation and the TCC phases.
 
     Each function takes effect at most once per distributed transaction and step, whatever is retried, duplicated or

@@ -33,7 +33,7 @@ from dockyard.errors import (
 from dockyard.execution_mode import ExecutionMode
 from dockyard.grpc.validation import validate_message
 from dockyard.idempotency.barrier import BarrierKey, Operation
-from dockyard.participant.action import Action, RequestT
+from dockyard.participant.action import Action
 from dockyard.participant.action_command import OPERATIONS_FROM_PROTO, ActionCommand, name_span
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payloads import check_size, to_safe_text
@@ -164,7 +164,9 @@ class ActionDispatcher:
             raise
 
 
-def decode_request(action: Action[RequestT, Any], message: participant_pb2.Command) -> RequestT:
+def decode_request[RequestT](
+    action: Action[RequestT, Any], message: participant_pb2.Command
+) -> RequestT:
     """Decode and validate a command's request.
 
     Raises:

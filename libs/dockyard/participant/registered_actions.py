@@ -3,7 +3,7 @@
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 from sqlalchemy import text
 
@@ -33,10 +33,7 @@ from dockyard.participant.retention import start_transaction_purge
 from dockyard.request.metadata import callers_key
 from dockyard.transaction import Transaction
 
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-
-Finder = Callable[[Transaction], Awaitable[ResultT | None]]
+type Finder[ResultT] = Callable[[Transaction], Awaitable[ResultT | None]]
 
 TCC_PHASES = ("try", "confirm", "cancel")
 
@@ -45,7 +42,7 @@ HAS_COORDINATOR = text(
 )
 
 
-class RegisteredAction(ABC, Generic[RequestT, ResultT]):
+class RegisteredAction[RequestT, ResultT](ABC):
     """A service's implementation of an `Action`, which coordinators, choreographies and its own API can run.
 
     `ActionHandler` runs an action in a transaction, and `ExternalActionHandler` one that calls an outside system.

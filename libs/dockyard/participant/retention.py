@@ -103,7 +103,7 @@ class DistributedTransactionPurge:
         self._coordinators = context.get(CoordinatorDirectory)
         self._seconds = context.settings.transaction_history_retention_days * SECONDS_PER_DAY
 
-    async def steps(self) -> AsyncGenerator[int, None]:
+    async def steps(self) -> AsyncGenerator[int]:
         """Delete the records in batches, and yield the number of transactions in each.
 
         Raises:

@@ -126,7 +126,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
     async def _serve_stream(
         self,
         requests: AsyncIterable[participant_pb2.ExecuteRequest],
-        writer: "_StreamResponseWriter",
+        writer: _StreamResponseWriter,
     ) -> None:
         stopped: ServerStoppedError | None = None
 
@@ -146,7 +146,7 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
     async def _start_commands(
         self,
         requests: AsyncIterable[participant_pb2.ExecuteRequest],
-        writer: "_StreamResponseWriter",
+        writer: _StreamResponseWriter,
         command_group: asyncio.TaskGroup,
     ) -> None:
         async for request in requests:
@@ -166,12 +166,12 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
             command_group.create_task(self._serve(request, size, writer))
             await writer.wait_until(lambda: self._may_read(writer))
 
-    def _may_read(self, writer: "_StreamResponseWriter") -> bool:
+    def _may_read(self, writer: _StreamResponseWriter) -> bool:
         total_bytes = sum(item.held_bytes for item in self._writers)
         return writer.held_bytes <= MIN_STREAM_BYTES or total_bytes < MAX_IN_FLIGHT_BYTES
 
     async def _serve(
-        self, request: participant_pb2.ExecuteRequest, size: int, writer: "_StreamResponseWriter"
+        self, request: participant_pb2.ExecuteRequest, size: int, writer: _StreamResponseWriter
     ) -> None:
         loop = asyncio.get_running_loop()
         started_at = loop.time()
@@ -187,7 +187,9 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         timer = loop.call_at(slow_at, writer.report_slow, pending)
         try:
             with self._duration_metric.time():
-                await asyncio.gather(*map(run_command, sorted(pending), request.commands))
+                await asyncio.gather(
+                    *map(run_command, sorted(pending), request.commands, strict=True)
+                )
         finally:
             timer.cancel()
             writer.release(size)

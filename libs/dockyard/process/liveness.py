@@ -65,7 +65,7 @@ def read_proc_stat(pid: int) -> list[str] | None:
     """Return the fields of `/proc/PID/stat` after the command name, or None if the process does not exist."""
     try:
         content = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     # The command name is in parentheses and may contain anything, spaces included.
     return content[content.rindex(")") + 2 :].split()

@@ -141,7 +141,7 @@ def _describe_thread(frame: FrameType) -> str:
     return " > ".join(reversed(names[:MAX_FRAMES]))
 
 
-def _describe_task(task: "asyncio.Task[object]") -> str:
+def _describe_task(task: asyncio.Task[object]) -> str:
     """Return the chain of functions in which a task waits. `Task.get_stack` has only the outermost one."""
     names: list[str] = []
     waiting: object = task.get_coro()

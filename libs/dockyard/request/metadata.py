@@ -212,7 +212,7 @@ class Deadline(msgspec.Struct, frozen=True, order=True):
     at: float
 
     @classmethod
-    def after(cls, seconds: float, now: float) -> "Deadline":
+    def after(cls, seconds: float, now: float) -> Deadline:
         """Create a deadline that is `seconds` after the monotonic time `now`."""
         return cls(now + seconds)
 

@@ -26,7 +26,7 @@ class TimeLimit:
     timeout_seconds: float
 
     @classmethod
-    def after(cls, seconds_left: float, timeout_seconds: float) -> "TimeLimit":
+    def after(cls, seconds_left: float, timeout_seconds: float) -> TimeLimit:
         """Describe a timeout of which `seconds_left` remain."""
         return cls(asyncio.get_running_loop().time() + seconds_left, timeout_seconds)
 

@@ -323,7 +323,7 @@ async def use_quota(
     with record_command_replays() as replays:
         try:
             yield headers
-        except (RateLimitedError, _TooManyRequestsError):
+        except RateLimitedError, _TooManyRequestsError:
             if not replays:  # Another limit has refused the request, and no command has run for it.
                 await limiter.release(policy, client)
             raise

@@ -7,7 +7,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.clock import Clock, SystemClock
 from dockyard.request.metadata import Priority, current_request
@@ -23,8 +23,6 @@ MAX_CONCURRENT_CALLS = 128
 MAX_READ_ATTEMPTS = 3
 # An action command without a response after this long is hedged. Most take tens of milliseconds.
 COMMAND_HEDGE_DELAY_SECONDS = 1.0
-
-R = TypeVar("R")
 
 
 class CallPolicy:
@@ -90,7 +88,7 @@ class CallPolicy:
             with self._breaker.admit(breaker_key, limit) as call:
                 yield partial(self._breaker.report_response, call)
 
-    async def call(  # noqa: PLR0913  (independent keyword-only options)
+    async def call[R](  # noqa: PLR0913  (independent keyword-only options)
         self,
         work: Callable[[], Awaitable[R]],
         *,
@@ -141,7 +139,7 @@ class CallPolicy:
             max_added_delay_seconds=max_added_delay_seconds,
         )
 
-    async def read(
+    async def read[R](
         self,
         work: Callable[[], Awaitable[R]],
         timeout_seconds: float,
@@ -166,7 +164,7 @@ class CallPolicy:
             run, timeout_seconds, idempotent=True, max_attempts=max_attempts, backoff=backoff
         )
 
-    async def command(self, work: Callable[[], Awaitable[R]]) -> R:
+    async def command[R](self, work: Callable[[], Awaitable[R]]) -> R:
         """Send an action command, and send it a second time (hedge it) if it is slow and the retry budget allows.
 
         Another replica of the peer may respond sooner. This method applies neither the bulkhead nor the circuit
@@ -180,7 +178,7 @@ class CallPolicy:
             return TimeLimit.after(timeout_seconds, timeout_seconds)
         return TimeLimit.after(self.seconds_left, current_request().step_timeout_seconds)
 
-    async def _retry(
+    async def _retry[R](
         self, work: Callable[[], Awaitable[R]], timeout_seconds: float, **options: Any
     ) -> R:
         return await call_with_retries(

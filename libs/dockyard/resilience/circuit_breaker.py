@@ -18,7 +18,7 @@ from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import pybreaker
 from pybreaker import STATE_CLOSED, STATE_OPEN
@@ -31,9 +31,6 @@ from dockyard.resilience.breaker_call import BreakerCall, target_of
 from dockyard.resilience.failure_classification import PASSED_ON, requested_wait_seconds
 from dockyard.telemetry import metrics
 from dockyard.telemetry.logs import get_logger
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 log = get_logger(__name__)
 
@@ -55,7 +52,7 @@ class CircuitBreaker:
     """
 
     def __init__(
-        self, peer: str, config: "BreakerConfig | None" = None, clock: Clock | None = None
+        self, peer: str, config: BreakerConfig | None = None, clock: Clock | None = None
     ) -> None:
         if not isinstance(config, BreakerConfig | None):
             raise TypeError(
@@ -90,7 +87,7 @@ class CircuitBreaker:
             self._circuit.half_open()
         return self._circuit.current_state
 
-    async def call(self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
+    async def call[R](self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
         """Call a dependency through the circuit breaker, record success or failure, and return the call's result.
 
         Args:
@@ -109,7 +106,9 @@ class CircuitBreaker:
         with self.admit(key):
             return await work()
 
-    def __call__(self, function: Callable[P, Awaitable[R]]) -> Callable[P, Coroutine[Any, Any, R]]:
+    def __call__[**P, R](
+        self, function: Callable[P, Awaitable[R]]
+    ) -> Callable[P, Coroutine[Any, Any, R]]:
         """Decorate an async function or method, so that each of its calls goes through the circuit breaker.
 
         Raises:

@@ -165,7 +165,7 @@ def _parse_delay(value: str) -> float | None:
 
     try:
         date = parsedate_to_datetime(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
     date = date.replace(tzinfo=date.tzinfo or UTC)  # The asctime form names no time zone.

@@ -15,7 +15,7 @@ from dockyard.errors import RateLimitedError
 MICROSECONDS_PER_SECOND = 1_000_000
 
 
-def decide(policy: "RateLimitPolicy", arrival_us: int, now_us: int) -> "RateLimitDecision":
+def decide(policy: RateLimitPolicy, arrival_us: int, now_us: int) -> RateLimitDecision:
     """Decide whether a request is within its rate limit, given the client's theoretical arrival time (GCRA).
 
     The caller stores the client's new arrival time, which is `now_us` plus the decision's `reset_us`.
@@ -35,7 +35,7 @@ class RateLimitDecision:
         ahead_us: The lead of the client's theoretical arrival time over the clock before this request, in microseconds.
     """
 
-    policy: "RateLimitPolicy"
+    policy: RateLimitPolicy
     ahead_us: int
 
     @property
@@ -70,7 +70,7 @@ class RateLimitDecision:
             "RateLimit-Policy": f'"{policy.name}";q={policy.quota};w={policy.window_seconds}',
         }
 
-    def released(self) -> "RateLimitDecision":
+    def released(self) -> RateLimitDecision:
         """Return the client's quota after this allowed request has given its share back."""
         return RateLimitDecision(self.policy, self.ahead_us - self.policy.interval_us)
 
@@ -99,7 +99,7 @@ class RateLimitPolicy:
     window_seconds: int
 
     @classmethod
-    def parse(cls, text: str) -> "RateLimitPolicy":
+    def parse(cls, text: str) -> RateLimitPolicy:
         """Parse a rate limit such as ``"100/10s"``, ``"5/m"`` or ``"1000/24h"``. The text becomes its name.
 
         Raises:
@@ -116,7 +116,7 @@ class RateLimitPolicy:
         return cls(text, int(quota), window_seconds)
 
     @property
-    def for_replays(self) -> "RateLimitPolicy":
+    def for_replays(self) -> RateLimitPolicy:
         """The separate rate limit for requests that repeat an earlier one with its idempotency key."""
         return RateLimitPolicy(
             f"{self.name} replays", REPLAY_QUOTA_FACTOR * self.quota, self.window_seconds

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
@@ -28,8 +28,6 @@ from dockyard.request.sent_requests import NotDeliveredError, begin_request, is_
 from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.retry import DEFAULT_BACKOFF, Backoff, check_backoff
 from dockyard.telemetry import names
-
-R = TypeVar("R")
 
 _monotonic = SystemClock().monotonic
 
@@ -102,7 +100,7 @@ class GrpcServiceClient:
         """Create a gRPC stub on the service client's channel. Pass the stub's methods to `read` or `send`."""
         return stub_class(_GuardedChannel(self._channel))
 
-    async def read(
+    async def read[R](
         self,
         method: Callable[..., Awaitable[R]],
         request: Any,
@@ -120,7 +118,7 @@ class GrpcServiceClient:
                 attempt, timeout_seconds, may_hedge=not self._is_outside, backoff=self._backoff
             )
 
-    async def send(
+    async def send[R](
         self,
         method: Callable[..., Awaitable[R]],
         request: Any,
@@ -272,7 +270,7 @@ class _GuardedChannel:
         self.stream_unary = partial(self._create_method, "stream_unary")
         self.stream_stream = partial(self._create_method, "stream_stream")
 
-    def _create_method(self, kind: str, path: str, *args: Any, **kwargs: Any) -> "_GuardedMethod":
+    def _create_method(self, kind: str, path: str, *args: Any, **kwargs: Any) -> _GuardedMethod:
         method = getattr(self._channel, kind)(path, *args, **kwargs)
         return _GuardedMethod(path.removeprefix("/"), method, kwargs.get("request_serializer"))
 

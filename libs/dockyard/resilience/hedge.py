@@ -7,7 +7,6 @@ tail latency. See docs/patterns/README.md.
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection
-from typing import TypeVar
 
 from dockyard.clock import Clock
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
@@ -17,8 +16,6 @@ QUANTILE = 0.95
 MAX_SAMPLES = 100
 # The hedge delay is recomputed after this many calls.
 MIN_SAMPLES = 20
-
-R = TypeVar("R")
 
 
 class RequestHedger:
@@ -38,7 +35,7 @@ class RequestHedger:
         self._min_delay_seconds = min_delay_seconds
         self._delay_seconds = min_delay_seconds or None
 
-    async def run(self, work: Callable[[], Awaitable[R]]) -> R:
+    async def run[R](self, work: Callable[[], Awaitable[R]]) -> R:
         """Run a call, and start it a second time if it is slow and the retry budget allows.
 
         The first result is returned, or the first final refusal raised, and the other call is cancelled.
@@ -61,7 +58,7 @@ class RequestHedger:
             quantile_seconds = sorted(self._latencies)[int(QUANTILE * len(self._latencies))]
             self._delay_seconds = max(quantile_seconds, self._min_delay_seconds)
 
-    async def _run_hedged(self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
+    async def _run_hedged[R](self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
         async with asyncio.TaskGroup() as group:
             first = group.create_task(_capture_outcome(work))
             delay = group.create_task(self._clock.sleep(delay_seconds))
@@ -80,15 +77,15 @@ class RequestHedger:
         return outcome
 
 
-async def _capture_outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardError:
+async def _capture_outcome[R](work: Callable[[], Awaitable[R]]) -> R | DockyardError:
     try:
         return await work()
     except DockyardError as error:
         return error
 
 
-async def _first_response(
-    calls: Collection["asyncio.Task[R | DockyardError]"],
+async def _first_response[R](
+    calls: Collection[asyncio.Task[R | DockyardError]],
 ) -> R | DockyardError:
     """Return the first result or final refusal among hedged calls, or their error if all of them fail.
 

@@ -255,7 +255,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
                 hold=admission,
                 breaker_key=_breaker_key(request),
             )
-        except (httpx.HTTPStatusError, UnavailableError, InDoubtError):
+        except httpx.HTTPStatusError, UnavailableError, InDoubtError:
             # Return the last attempt's response even if the policy refused the retry after it.
             if response is None:
                 raise
@@ -324,7 +324,7 @@ class ResilientTransport(httpx.AsyncBaseTransport):
             if not attempt.is_sent:
                 raise
             raise InDoubtError(f"no response from {peer}: {error.message}") from error
-        except (DockyardError, httpx.UnsupportedProtocol):
+        except DockyardError, httpx.UnsupportedProtocol:
             raise
         except TRANSFER_ERRORS as error:
             reason = describe_transfer_error(error)

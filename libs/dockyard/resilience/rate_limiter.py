@@ -104,7 +104,7 @@ _PROBE = _QuotaChange(RateLimitPolicy("probe", 1000, 1), "", 1)
 @asynccontextmanager
 async def open_rate_limiter(
     url: str, namespace: str, name: str, clock: Clock
-) -> AsyncIterator["RedisRateLimiter"]:
+) -> AsyncIterator[RedisRateLimiter]:
     """Open a Redis rate limiter whose keys start with the installation's namespace. It connects on first use."""
     async with open_redis(url) as redis:
         prefix = KEY_PREFIX.format(namespace, name)

@@ -8,7 +8,6 @@ import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias, TypeVar
 
 import tenacity
 from msgspec.structs import replace
@@ -30,7 +29,7 @@ from dockyard.resilience.failure_classification import as_failure
 from dockyard.telemetry import names
 from dockyard.telemetry.tracing import record_error
 
-Backoff: TypeAlias = Callable[[tenacity.RetryCallState], float]
+type Backoff = Callable[[tenacity.RetryCallState], float]
 """A tenacity wait strategy, such as `tenacity.wait_fixed(2)`. It returns the seconds until the next attempt."""
 
 # The upper bound of the first random delay. It doubles with each retry, up to the maximum.
@@ -38,16 +37,14 @@ FIRST_DELAY_SECONDS = 0.05
 MAX_DELAY_SECONDS = 1.0
 DEFAULT_BACKOFF = tenacity.wait_random_exponential(FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS)
 
-R = TypeVar("R")
 
-
-async def call_with_retries(
+async def call_with_retries[R](
     work: Callable[[], Awaitable[R]],
     *,
     idempotent: bool,
     max_attempts: int,
     timeout_seconds: float,
-    budget: "RetryBudget",
+    budget: RetryBudget,
     clock: Clock,
     backoff: Backoff = DEFAULT_BACKOFF,
     max_added_delay_seconds: float = math.inf,
@@ -179,7 +176,7 @@ class RetryBudget:
         return True
 
 
-async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:
+async def _run[R](retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:
     request = current_request()
     in_doubt = False
 

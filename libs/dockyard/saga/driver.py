@@ -90,7 +90,7 @@ class SagaDriver:
     """
 
     def __init__(
-        self, context: "DriverContext", plan: SagaPlan, stored: StoredSaga, token: int
+        self, context: DriverContext, plan: SagaPlan, stored: StoredSaga, token: int
     ) -> None:
         self._context = context
         self._stored = stored

@@ -132,7 +132,7 @@ class ServiceApis:
             drain=context.lifecycle.drain_hooks,
         )
 
-    def create_grpc_apis(self, context: FrameworkContext) -> "GrpcApis":
+    def create_grpc_apis(self, context: FrameworkContext) -> GrpcApis:
         """Create the servicers. Call it with `context.get`."""
         verifier = self.app.state.token_verifier
         rate_limit = context.get(_create_default_rate_limit)

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from fastapi import FastAPI
 from opentelemetry import trace
@@ -37,8 +37,6 @@ from dockyard.settings import InvalidSettingsError, ServiceSettings, load_settin
 from dockyard.telemetry.logs import create_json_handler
 from dockyard.telemetry.tracer_provider import create_tracer_provider, is_exporter_configured
 
-S = TypeVar("S", bound=ServiceSettings)
-
 # A port of 0 is not served.
 DEFAULTS = {"http_port": 0, "admin_http_port": 0, "reuse_port": True}
 # The settings of the public port, which is the application's, and what configures each of them there.
@@ -55,7 +53,7 @@ UVICORN_LOGGERS = ("uvicorn.error", "uvicorn.access")
 _is_in_admin_server: ContextVar[bool] = ContextVar("is in admin server", default=False)
 
 
-def with_embedded_defaults(settings: type[S]) -> type[S]:
+def with_embedded_defaults[S: ServiceSettings](settings: type[S]) -> type[S]:
     """Return a subclass of a settings class with `DEFAULTS`, except those for which it has a default of its own."""
     fields: dict[str, Any] = {}
     for name, default in DEFAULTS.items():
@@ -67,7 +65,7 @@ def with_embedded_defaults(settings: type[S]) -> type[S]:
     return create_model(settings.__name__, __base__=settings, **fields)
 
 
-def load_embedded_settings(cls: type[S], values: Mapping[str, object]) -> S:
+def load_embedded_settings[S: ServiceSettings](cls: type[S], values: Mapping[str, object]) -> S:
     """Read the settings that are not in `values` from the environment.
 
     Raises:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from sqlalchemy import MetaData
 
@@ -57,12 +57,11 @@ from dockyard.timers.http_api import timer_router
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
 from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
 
-S = TypeVar("S", bound=ServiceSettings)
-T = TypeVar("T")
-ActionT = TypeVar("ActionT", bound=RegisteredAction[Any, Any])
+# Alembic is slow to import.
+lazy from dockyard.db import schema
 
 
-class Resource(Generic[T]):
+class Resource[T]:
     """A handle to an object that exists while its service runs. Call the handle to get the object."""
 
     def __init__(self, name: str, open_value: Callable[[FrameworkContext], Any]) -> None:
@@ -94,7 +93,7 @@ class Resource(Generic[T]):
         self._values.append(value)
 
 
-class ServiceRegistry(Generic[S]):
+class ServiceRegistry[S: ServiceSettings]:
     """The declarations of one `Service`, from which its process is opened and `dockyard check` reads its contracts.
 
     Attributes:
@@ -215,7 +214,7 @@ class ServiceRegistry(Generic[S]):
             raise ValueError(f"{self.name} already has an action or command named {name}")
         self._handler_names.add(name)
 
-    def add_action(self, registered: ActionT) -> ActionT:
+    def add_action[ActionT: RegisteredAction[Any, Any]](self, registered: ActionT) -> ActionT:
         """Register an implementation of an action. `Service.action` and its variants call this."""
         action = registered.action
         if action.participant != self.name:
@@ -404,8 +403,6 @@ class ServiceRegistry(Generic[S]):
                 yield StoredName("stored event", f"{aggregate.name}:{event}")
 
     async def _check_schema(self) -> None:
-        from dockyard.db import schema  # noqa: PLC0415  (loads Alembic)
-
         schema.require_migrations(self.name, self.process.migrations)
         try:
             await schema.check_schema(self.context.database, self.process.migrations, self.name)

@@ -18,7 +18,7 @@ from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanag
 from dataclasses import dataclass, replace
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import uvloop
 from fastapi import FastAPI
@@ -54,6 +54,9 @@ from dockyard.telemetry.instrumentations import suppress_instrumentation
 from dockyard.telemetry.logs import configure_logging, get_logger
 from dockyard.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 
+# Alembic is slow to import.
+lazy from dockyard.db.schema import create_revision, migrate, require_migrations
+
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
 EXIT_ENVIRONMENT = 3
@@ -75,7 +78,6 @@ ADMIN_MEMORY_BYTES = 8 * MIB
 
 log = get_logger(__name__)
 
-S = TypeVar("S", bound=ServiceSettings)
 
 # Completes when shutdown begins. The result says whether to apply the shutdown delay; an exception is a fatal error.
 ShutdownFuture = asyncio.Future[bool]
@@ -104,11 +106,13 @@ class ServiceComponents:
     drain: Sequence[Callable[[], Awaitable[None]]] = ()
 
 
-ServiceFactory = Callable[[S], AbstractAsyncContextManager[ServiceComponents]]
+type ServiceFactory[S: ServiceSettings] = Callable[
+    [S], AbstractAsyncContextManager[ServiceComponents]
+]
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceDefinition(Generic[S]):
+class ServiceDefinition[S: ServiceSettings]:
     """A service's name, settings class, migrations and component factory, used to run or migrate the service.
 
     Attributes:
@@ -145,7 +149,7 @@ def load_definition(package: str) -> ServiceDefinition[Any]:
     return definition
 
 
-def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
+def main[S: ServiceSettings](service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
     """Run a service, migrate its database or generate a migration, and return the exit code."""
     try:
         match arguments:
@@ -170,9 +174,7 @@ def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
     )
 
 
-async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
-    from dockyard.db.schema import create_revision  # noqa: PLC0415  (loads Alembic)
-
+async def _write_revision[S: ServiceSettings](service: ServiceDefinition[S], message: str) -> None:
     if service.metadata is None or service.migrations is None:
         raise InvalidSettingsError(
             "to generate a migration, pass `metadata` and `migrations` to `Service`"
@@ -184,7 +186,7 @@ async def _write_revision(service: ServiceDefinition[S], message: str) -> None:
     sys.stdout.write(f"{path}\n")
 
 
-def _start(service: ServiceDefinition[S]) -> int:
+def _start[S: ServiceSettings](service: ServiceDefinition[S]) -> int:
     settings = load_settings(service.settings)
     configure_logging(service.name, settings.log_level)
     failpoints.arm(settings.failpoint)
@@ -203,12 +205,10 @@ def _start(service: ServiceDefinition[S]) -> int:
         return _run(service.name, _serve(service, settings, watchdog))
 
 
-async def migrate_service(
+async def migrate_service[S: ServiceSettings](
     service: ServiceDefinition[S], settings: DatabaseSettings, owner_url: str = ""
 ) -> None:
     """Upgrade the framework's tables and the service's own."""
-    from dockyard.db.schema import migrate, require_migrations  # noqa: PLC0415  (loads Alembic)
-
     require_migrations(service.name, service.migrations)
     await migrate(
         settings.database_url, service.migrations, owner_url=owner_url, service=service.name
@@ -238,7 +238,9 @@ def _report_error(message: str, code: int) -> int:
     return code
 
 
-async def _serve(service: ServiceDefinition[S], settings: S, watchdog: ShutdownWatchdog) -> None:
+async def _serve[S: ServiceSettings](
+    service: ServiceDefinition[S], settings: S, watchdog: ShutdownWatchdog
+) -> None:
     _raise_open_files_limit()
     sockets = [
         bind_http(settings.host, port, reuse_port=settings.reuse_port)
@@ -447,7 +449,7 @@ async def _start_grpc_servers(
 
 
 async def _drain(
-    components: ServiceComponents, tasks: Collection["asyncio.Task[None]"], timeout_seconds: float
+    components: ServiceComponents, tasks: Collection[asyncio.Task[None]], timeout_seconds: float
 ) -> None:
     """Wait at shutdown for the cancelled background tasks, then run the hooks that flush work, within a timeout.
 

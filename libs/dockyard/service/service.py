@@ -12,11 +12,10 @@ from collections.abc import (
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, Generic, Never, TypeVar, cast, overload
+from typing import Any, Never, cast, overload
 
 import grpc
 import httpx
-import typing_extensions
 from fastapi import FastAPI
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -97,17 +96,8 @@ from dockyard.settings import ServiceSettings
 from dockyard.timers.schedules import Schedule, ScheduleHandler
 from dockyard.transaction import Transaction
 
-S = typing_extensions.TypeVar("S", bound=ServiceSettings, default=ServiceSettings)
-T = TypeVar("T")
-A = TypeVar("A", bound=Aggregate)
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-HandlerT = TypeVar("HandlerT", bound=EventHandler)
-BatchHandlerT = TypeVar("BatchHandlerT", bound=BatchEventHandler)
-ExternalHandlerT = TypeVar("ExternalHandlerT", bound=ExternalHandler)
 
-
-class Service(Generic[S]):
+class Service[S: ServiceSettings = ServiceSettings]:
     """A microservice: a FastAPI app, a gRPC server, a PostgreSQL database and the handlers declared on them.
 
     Assign it to `service` in the module `main` of a package. `dockyard up` or `python -m dockyard PACKAGE` runs it with
@@ -225,11 +215,13 @@ class Service(Generic[S]):
             yield session
 
     @overload
-    def resource(self, open_value: Callable[[ServiceContext], AsyncIterator[T]]) -> Resource[T]: ...
+    def resource[T](
+        self, open_value: Callable[[ServiceContext], AsyncIterator[T]]
+    ) -> Resource[T]: ...
     @overload
-    def resource(self, open_value: Callable[[ServiceContext], Awaitable[T]]) -> Resource[T]: ...
+    def resource[T](self, open_value: Callable[[ServiceContext], Awaitable[T]]) -> Resource[T]: ...
     @overload
-    def resource(self, open_value: Callable[[ServiceContext], T]) -> Resource[T]: ...
+    def resource[T](self, open_value: Callable[[ServiceContext], T]) -> Resource[T]: ...
     def resource(self, open_value: Callable[[ServiceContext], Any]) -> Resource[Any]:
         """Declare an object that is created at startup, such as a cache or a client.
 
@@ -244,7 +236,7 @@ class Service(Generic[S]):
         self.resource(lambda context: context.add_task(task))
         return task
 
-    def action(
+    def action[RequestT, ResultT](
         self,
         action: Action[RequestT, ResultT],
         *,
@@ -282,7 +274,7 @@ class Service(Generic[S]):
             ActionHandler(lambda: self.registry.context, action, handler, labels, options)
         )
 
-    def external_action(
+    def external_action[RequestT, ResultT](
         self,
         action: Action[RequestT, ResultT],
         *,
@@ -365,7 +357,7 @@ class Service(Generic[S]):
         declare_failpoints(*erasure_failpoints(self.name))
         return register
 
-    def command(
+    def command[RequestT, ResultT](
         self,
         *,
         name: str = "",
@@ -478,7 +470,7 @@ class Service(Generic[S]):
         for topic in topics:
             self.registry.messaging.add_published(topic)
 
-    def subscribe(
+    def subscribe[HandlerT: EventHandler](
         self,
         topic: Topic,
         event_type: type,
@@ -519,7 +511,7 @@ class Service(Generic[S]):
 
         return register
 
-    def subscribe_batch(
+    def subscribe_batch[BatchHandlerT: BatchEventHandler](
         self,
         topic: Topic,
         event_type: type,
@@ -551,7 +543,7 @@ class Service(Generic[S]):
 
         return register
 
-    def subscribe_external(
+    def subscribe_external[ExternalHandlerT: ExternalHandler](
         self,
         topic: Topic,
         event_type: type,
@@ -597,7 +589,7 @@ class Service(Generic[S]):
 
         return register
 
-    def repository(self, cls: type[A]) -> Repository[A]:
+    def repository[A: Aggregate](self, cls: type[A]) -> Repository[A]:
         """Declare read access to the event-sourced aggregates of one class: state, history and waiting for changes."""
         if not self.registry.repositories:
             self.admin_app.include_router(history_router(self.registry.repositories))
@@ -659,7 +651,7 @@ class Service(Generic[S]):
             quarantine=quarantine,
         )
 
-    def join(
+    def join[RequestT, ResultT](
         self,
         choreography: Choreography,
         action: Action[RequestT, ResultT],
@@ -738,7 +730,7 @@ class Service(Generic[S]):
         self.registry.add_tracker(tracker, group_commit=group_commit)
         return tracker
 
-    def http_client(self, peer: str, **options: Any) -> "Resource[httpx.AsyncClient]":
+    def http_client(self, peer: str, **options: Any) -> Resource[httpx.AsyncClient]:
         """Declare an httpx client with timeouts, retries, a retry budget, a circuit breaker, a bulkhead and tracing.
 
         `dockyard.resilience.ResilientTransport` says which requests are retried, and what they return or raise.
@@ -994,7 +986,7 @@ class Service(Generic[S]):
         return projection
 
 
-def _resolve(option: T | Callable[[], T]) -> T:
+def _resolve[T](option: T | Callable[[], T]) -> T:
     """Return the value of an option that may be given as a function."""
     return option() if callable(option) else option
 

@@ -1,7 +1,7 @@
 """A blocking gRPC client that sends one action's commands to its participant, as a coordinator does."""
 
 from dataclasses import dataclass
-from typing import Any, Self, TypeAlias
+from typing import Any, Self
 
 import grpc
 import pytest
@@ -12,7 +12,7 @@ from dockyard.testing.running_system import TEST_CALLER, TIMEOUT_SECONDS, Runnin
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from dockyard_cli.local.polling import pause
 
-Operation: TypeAlias = participant_pb2.Operation.ValueType
+type Operation = participant_pb2.Operation.ValueType
 DO = participant_pb2.OPERATION_DO
 UNDO = participant_pb2.OPERATION_UNDO
 CONFIRM = participant_pb2.OPERATION_CONFIRM
@@ -54,7 +54,7 @@ class ActionClient:
             for sender in self._senders:
                 self.execute(sender.build_command(UNDO))
 
-    def begin(self, request: Any, *, is_tcc: bool) -> "CommandSender":
+    def begin(self, request: Any, *, is_tcc: bool) -> CommandSender:
         """Choose a new transaction id, and return the function that sends its commands."""
         sender = CommandSender(self, self._system.new_id("contract"), request, is_tcc)
         self._senders.append(sender)

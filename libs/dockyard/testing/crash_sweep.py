@@ -1,6 +1,7 @@
 """The crash sweep: record the failpoints that a scenario passes, and repeat it with a kill at each of them."""
 
 import inspect
+from annotationlib import Format
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -31,7 +32,7 @@ class CrashPoint(NamedTuple):
         return f"{self.service} {self.name} {self.number}"
 
     @classmethod
-    def parse(cls, text: str) -> "CrashPoint":
+    def parse(cls, text: str) -> CrashPoint:
         """Convert the result of `str`. Raises `ValueError`."""
         match text.split():
             case [service, name, number] if number.isdecimal() and int(number):
@@ -42,7 +43,7 @@ class CrashPoint(NamedTuple):
 
 
 def sweep(
-    system: "RunningSystem", scenario: Scenario, sample: int | None, only: str, *, strict: bool
+    system: RunningSystem, scenario: Scenario, sample: int | None, only: str, *, strict: bool
 ) -> list[str]:
     """Do what `RunningSystem.crash_everywhere` describes. `strict` is false if the audit may have warnings."""
     __tracebackhide__ = True
@@ -50,7 +51,9 @@ def sweep(
         raise ValueError(f"sample must be at least 1, not {sample}")
 
     name = name_of(scenario)
-    parameters = inspect.signature(scenario).parameters.values()
+    parameters = inspect.signature(
+        scenario, annotation_format=Format.FORWARDREF
+    ).parameters.values()
     takes_system = any(item.default is item.empty for item in parameters)
 
     def run() -> None:
@@ -104,7 +107,7 @@ def list_points(service: str, passed: Sequence[str]) -> Iterator[CrashPoint]:
             yield CrashPoint(service, name, counts[name])
 
 
-def _record(system: "RunningSystem", run: Callable[[], None], *, strict: bool) -> list[CrashPoint]:
+def _record(system: RunningSystem, run: Callable[[], None], *, strict: bool) -> list[CrashPoint]:
     system.wait_until_settled()
     services = system.running_services()
     for service in services:
@@ -119,7 +122,7 @@ def _record(system: "RunningSystem", run: Callable[[], None], *, strict: bool) -
     return [point for service, names in passed.items() for point in list_points(service, names)]
 
 
-def _describe_timelines(system: "RunningSystem") -> Iterator[str]:
+def _describe_timelines(system: RunningSystem) -> Iterator[str]:
     """Yield the timeline of the transaction that each coordinator has started last."""
     for service in system.running_services():
         admin = system.http(service, admin=True)

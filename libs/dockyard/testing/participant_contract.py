@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import pytest
 
@@ -11,8 +11,6 @@ from dockyard.context.framework_context import commit_failpoints
 from dockyard.participant.action import Action
 from dockyard.testing.action_client import CONFIRM, DO, UNDO, ActionClient, Operation
 from dockyard.testing.running_system import RunningSystem
-
-RequestT = TypeVar("RequestT")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +35,7 @@ HANDLERS = {
 }
 
 
-class ParticipantContract(ABC, Generic[RequestT]):
+class ParticipantContract[RequestT](ABC):
     """Tests that an action takes effect once and is fully reversed, despite duplicates, reordering and crashes.
 
     Subclass it under a name that starts with `Test`. The tests send commands to the participant's internal gRPC port,

@@ -44,7 +44,7 @@ def _shared_systems() -> Iterator[_SharedSystems]:
 @pytest.fixture
 def system(
     request: pytest.FixtureRequest, _shared_systems: _SharedSystems
-) -> "Iterator[RunningSystem]":
+) -> Iterator[RunningSystem]:
     """Provide the `RunningSystem` of the `dockyard.toml` in the test's directory or above it."""
     from dockyard.testing.running_system import run_system  # noqa: PLC0415
     from dockyard_cli.system import System  # noqa: PLC0415

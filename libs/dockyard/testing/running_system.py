@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx
 import pytest
@@ -29,8 +29,6 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from dockyard_cli.local.polling import pause, wait_until
 from dockyard_cli.system import System
-
-T = TypeVar("T")
 
 # Long, so that a slow machine does not fail a test. Only a failing test waits this long.
 TIMEOUT_SECONDS = 90.0
@@ -400,7 +398,7 @@ class RetryingTransport(httpx.HTTPTransport):
         return httpx.Response(response.status_code, headers=response.headers, content=content)
 
 
-def _run(coroutine: Coroutine[Any, Any, T]) -> T:
+def _run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         asyncio.get_running_loop()
     except RuntimeError:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, cast
 
 import pytest
 
@@ -21,8 +21,6 @@ from dockyard.saga.coordinator.runtime import NewSaga
 from dockyard.saga.log.postgres import id_reused_error
 from dockyard.timers.scheduler import TimerCommand, check_due_time, encode_timer
 from dockyard.transaction import Transaction
-
-A = TypeVar("A", bound=Aggregate)
 
 
 class VirtualClock:
@@ -74,7 +72,7 @@ class Store:
     aggregates: dict[tuple[type[Aggregate], str], Any] = field(default_factory=dict)
     sagas: dict[str, NewSaga] = field(default_factory=dict)
 
-    def copy(self) -> "Store":
+    def copy(self) -> Store:
         """Return a store for a transaction to change. It replaces this one if the transaction commits."""
         for aggregate in self.aggregates.values():
             take_pending(aggregate)
@@ -151,7 +149,7 @@ class SimulatedTransaction(Transaction):
         self.store.aggregates[type(aggregate), aggregate.id] = aggregate
         watch(aggregate)
 
-    async def load(
+    async def load[A: Aggregate](
         self, cls: type[A], aggregate_id: str, *, expected_version: int | None = None
     ) -> A:
         """Return an aggregate. A missing one fails the test, because a saga would only retry."""

@@ -5,7 +5,7 @@ from collections.abc import Coroutine, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 from types import MappingProxyType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import pytest
 
@@ -58,14 +58,10 @@ from dockyard.saga.steps.waits import SignalOutcome
 from dockyard.testing.simulated_participants import ScriptedParticipants
 from dockyard.testing.simulated_transaction import ScheduledTimer, Store, VirtualClock
 
-A = TypeVar("A", bound=Aggregate)
-InputT = TypeVar("InputT")
-SignalT = TypeVar("SignalT")
-
 NO_SCRIPTS: Mapping[Any, Any] = MappingProxyType({})
 
 
-def simulate(
+def simulate[InputT](
     saga: Saga[InputT],
     saga_input: InputT,
     *,
@@ -75,7 +71,7 @@ def simulate(
     saga_id: str = "",
     now: datetime | None = None,
     version: int | None = None,
-) -> "SimulatedSaga":
+) -> SimulatedSaga:
     """Run a saga in memory until it ends, waits or is parked. Call it without `await`, even in an async test.
 
     ```python
@@ -227,7 +223,7 @@ class SimulatedSaga(StepResults):
         """The input of each saga that the local functions have started, by its id. Those sagas do not run."""
         return {saga_id: new.input for saga_id, new in self._participants.store.sagas.items()}
 
-    def load(self, cls: type[A], aggregate_id: str) -> A:
+    def load[A: Aggregate](self, cls: type[A], aggregate_id: str) -> A:
         """Return an aggregate as the local functions have left it. Raises `KeyError` if there is none."""
         return cast("A", self._participants.store.aggregates[cls, aggregate_id])
 
@@ -245,7 +241,7 @@ class SimulatedSaga(StepResults):
         undone = (entry.step for entry in self._log if isinstance(entry, UndoDone))
         return [sent[name] for name in undone if self._to_declared([name]) == [step]]
 
-    def signal(self, wait: WaitStep[SignalT], signal: SignalT) -> SignalOutcome:
+    def signal[SignalT](self, wait: WaitStep[SignalT], signal: SignalT) -> SignalOutcome:
         """Send a signal, and return its outcome, as `Coordinator.signal` does."""
         stored = encode_signal(wait, signal)
         if wait.name not in self._participants.declared:

@@ -5,7 +5,7 @@ A timer is the only job of its command and key. Scheduling and cancelling it are
 
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import check_timedelta
@@ -17,19 +17,18 @@ from dockyard.payloads import Codec, check_size
 if TYPE_CHECKING:
     from dockyard.transaction import Transaction
 
-RequestT = TypeVar("RequestT")
 
 MAX_DELAY = timedelta(days=36_500)
 KIND_PREFIX = "timer:"
 
 
-class TimerCommand(Protocol[RequestT]):
+class TimerCommand[RequestT](Protocol):
     """A command that a timer can run. `Service.command` returns such an object."""
 
     name: str
 
     @property
-    def function(self) -> Callable[["Transaction", RequestT], Awaitable[object]]:
+    def function(self) -> Callable[[Transaction, RequestT], Awaitable[object]]:
         """The handler."""
 
     @property
@@ -52,9 +51,9 @@ class Scheduler:
         self._service = context.name
         self.commands: dict[str, TimerCommand[Any]] = {}
 
-    def schedule(
+    def schedule[RequestT](
         self,
-        tx: "Transaction",
+        tx: Transaction,
         command: TimerCommand[RequestT],
         request: RequestT,
         key: str,
@@ -74,7 +73,7 @@ class Scheduler:
         if delay <= timedelta():
             tx.after_commit(tx.unit.context.get(JobQueue).wake)
 
-    def cancel(self, tx: "Transaction", command: TimerCommand[Any], key: str) -> None:
+    def cancel(self, tx: Transaction, command: TimerCommand[Any], key: str) -> None:
         """Buffer the deletion of a timer. See `Transaction.cancel_timer`."""
         self._check(command)
         check_key(key, f"a timer for {command.name}")
@@ -87,7 +86,7 @@ class Scheduler:
             )
 
 
-def encode_timer(command: TimerCommand[RequestT], request: RequestT, key: str) -> bytes:
+def encode_timer[RequestT](command: TimerCommand[RequestT], request: RequestT, key: str) -> bytes:
     """Check a new timer's key and request, and return the request's bytes."""
     check_key(key, f"a timer for {command.name}")
     data = command.request_codec.encode(request)

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from dockyard.saga.declaration.description import find_differences
 from dockyard_cli.check.contracts import (
@@ -16,8 +15,6 @@ from dockyard_cli.check.contracts import (
     TopicContract,
 )
 from dockyard_cli.check.payload_changes import ChangeKind, find_payload_changes
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +152,7 @@ def _compare_service(prefix: str, old: ServiceContracts, new: ServiceContracts) 
     yield from _compare_names(prefix, "choreography", old.choreographies, new.choreographies)
 
 
-def _compare_each(
+def _compare_each[T](
     prefix: str,
     noun: str,
     old: Mapping[str, T],

@@ -37,7 +37,7 @@ class Shape(_Record, frozen=True):
 
     type: str
     name: str = ""
-    items: tuple["Shape", ...] = ()
+    items: tuple[Shape, ...] = ()
     values: tuple[Any, ...] = ()
     members: dict[str, Any] = {}
     length: int = 0

@@ -20,6 +20,7 @@ from typing import (
     Literal,
     NewType,
     NotRequired,
+    ReadOnly,
     Required,
     TypeVar,
     Union,
@@ -38,7 +39,7 @@ from pydantic import AliasGenerator, BaseModel, EncodedBytes, EncodedStr, RootMo
 from pydantic.dataclasses import is_pydantic_dataclass
 from pydantic.fields import FieldInfo
 from pydantic.types import UuidVersion
-from typing_extensions import ReadOnly, is_typeddict
+from typing_extensions import is_typeddict
 
 from dockyard.payload_types import is_model
 from dockyard.personal_data import EACH, marked_fields

@@ -114,7 +114,7 @@ def _resolve_id(home: Path, typed: str | None) -> str:
 
     try:
         transaction_id = resolve_transaction_id(find_coordinators(home), typed)
-    except (UnavailableError, NotFoundError, ApiResponseError):
+    except UnavailableError, NotFoundError, ApiResponseError:
         if not typed:
             raise
         # Stored traces can be read without a coordinator, also after `dockyard down`.

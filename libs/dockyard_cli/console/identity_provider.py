@@ -99,7 +99,7 @@ async def _call(method: str, url: str, **request: Any) -> dict[str, Any]:
                 return dict(response.json())
         except httpx.HTTPStatusError as error:
             problem = f"responded with HTTP {error.response.status_code}"
-        except (httpx.HTTPError, TimeoutError, ValueError, TypeError):
+        except httpx.HTTPError, TimeoutError, ValueError, TypeError:
             problem = "did not send a valid response"
 
     raise UnavailableError(f"the identity provider at {url} {problem}")

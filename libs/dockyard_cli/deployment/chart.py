@@ -17,7 +17,7 @@ class HelmExpression:
 
     source: str
 
-    def __getitem__(self, key: str) -> "HelmExpression":
+    def __getitem__(self, key: str) -> HelmExpression:
         if key.isidentifier():
             return HelmExpression(f"{self.source}.{key}")
         return HelmExpression(f'(index {self.source} "{key}")')

@@ -168,7 +168,7 @@ class Deployment:
     grafana_port: int
 
     @classmethod
-    def of(cls, system: System) -> "Deployment":
+    def of(cls, system: System) -> Deployment:
         """Derive a system's deployment. This imports the system's plugin, for the names of its secrets.
 
         Raises:

@@ -13,7 +13,7 @@ from dockyard_cli.system import System
 POLL_INTERVAL_MS = 50
 
 
-def watch_files(directories: Sequence[str]) -> Generator[set[Path], None, None]:
+def watch_files(directories: Sequence[str]) -> Generator[set[Path]]:
     """Yield the files that have changed, or an empty set after the poll interval. Watching begins at the first `next`.
 
     Caches, version control and editors' temporary files are ignored.

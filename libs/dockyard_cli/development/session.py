@@ -86,7 +86,7 @@ class DevelopmentSession:
         return system
 
     def _follow(
-        self, supervisor: "subprocess.Popen[bytes]", changes: Iterator[Collection[Path]]
+        self, supervisor: subprocess.Popen[bytes], changes: Iterator[Collection[Path]]
     ) -> System | None:
         self._prepare_excepted()
 
@@ -106,7 +106,7 @@ class DevelopmentSession:
 
         return None
 
-    def _launch(self) -> "subprocess.Popen[bytes]":
+    def _launch(self) -> subprocess.Popen[bytes]:
         home = self._platform.home
         home.create()
         self._output.follow(self._managed)
@@ -119,7 +119,7 @@ class DevelopmentSession:
             )
         return supervisor
 
-    def _stop(self, supervisor: "subprocess.Popen[bytes]") -> None:
+    def _stop(self, supervisor: subprocess.Popen[bytes]) -> None:
         """Stop the platform. Ctrl-C during this sends a second signal, at which the supervisor kills the services."""
         assert supervisor.stdin is not None
         is_interrupted = False

@@ -215,7 +215,7 @@ async def can_connect(url: str, hint: str = DEFAULT_HINT) -> bool:
 @asynccontextmanager
 async def admin_connection(
     admin_url: str, hint: str
-) -> "AsyncIterator[asyncpg.Connection[asyncpg.Record]]":
+) -> AsyncIterator[asyncpg.Connection[asyncpg.Record]]:
     """Open an admin connection to PostgreSQL for the duration of a `with` block.
 
     Raises:
@@ -233,7 +233,7 @@ async def admin_connection(
 
 
 async def _create_role(
-    connection: "asyncpg.Connection[asyncpg.Record]", name: str, password: str
+    connection: asyncpg.Connection[asyncpg.Record], name: str, password: str
 ) -> bool:
     """Create or update a role, and make the admin a member. Return False if the admin may not create roles."""
     if not await upsert_role(connection, name, password):
@@ -245,7 +245,7 @@ async def _create_role(
 
 
 async def upsert_role(
-    connection: "asyncpg.Connection[asyncpg.Record]", name: str, password: str
+    connection: asyncpg.Connection[asyncpg.Record], name: str, password: str
 ) -> bool:
     """Create a PostgreSQL login role or update its password. Return False if permission is denied."""
     exists = await connection.fetchval(
@@ -263,7 +263,7 @@ async def upsert_role(
 
 
 async def _create_database(
-    connection: "asyncpg.Connection[asyncpg.Record]", admin_url: str, name: str, owner: str
+    connection: asyncpg.Connection[asyncpg.Record], admin_url: str, name: str, owner: str
 ) -> None:
     exists = await connection.fetchval(
         "SELECT EXISTS (SELECT FROM pg_database WHERE datname = $1)", name

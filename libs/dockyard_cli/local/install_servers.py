@@ -35,7 +35,7 @@ INSTALL_TIMEOUT_SECONDS = 600.0
 # depend on Python, so always select the wheels of one version.
 WHEEL_OPTIONS = (
     "--python-version",
-    "3.11",
+    "3.13",
     "--only-binary",
     ":all:",
     "--no-deps",

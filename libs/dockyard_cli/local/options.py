@@ -78,7 +78,7 @@ class PlatformOptions:
     @classmethod
     def from_environ(
         cls, environ: Mapping[str, str] = os.environ, system: System | None = None
-    ) -> "PlatformOptions":
+    ) -> PlatformOptions:
         """Return the options that `dockyard up` uses, with the servers and certificates that the environment names.
 
         Traces are stored in the data directory unless an OTLP collector is configured.
@@ -132,7 +132,7 @@ class PlatformOptions:
         environ = {**service.environ, **os.environ, **self.environ.get(name, {})}
         return environ.get(f"{service.env_prefix}DATABASE_URL", "")
 
-    def with_settings(self, service: str, /, **settings: object) -> "PlatformOptions":
+    def with_settings(self, service: str, /, **settings: object) -> PlatformOptions:
         """Return a copy in which a service has the given settings, such as `log_level="DEBUG"`."""
         variables = {
             **self.environ.get(service, {}),

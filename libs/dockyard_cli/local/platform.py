@@ -71,7 +71,7 @@ class LocalPlatform(TokenSource):
         self._supervisor: subprocess.Popen[bytes] | None = None
 
     @classmethod
-    def open(cls, home: Path | None = None) -> "LocalPlatform":
+    def open(cls, home: Path | None = None) -> LocalPlatform:
         """Return a handle for the local platform in the data directory `home`, or in the default directory.
 
         Nothing is started, and the directory need not exist yet.

@@ -97,7 +97,7 @@ class PlatformHomeDirectory:
                 f"data directory {self.path} cannot be created because {self.path.parent} does not exist: "
                 f"create it, or choose another with --home"
             ) from None
-        except (FileExistsError, NotADirectoryError):
+        except FileExistsError, NotADirectoryError:
             raise HostEnvironmentError(
                 f"{self.path} is not a directory: choose another path with --home"
             ) from None

@@ -219,7 +219,7 @@ def _initdb(
         )
 
 
-def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
+def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> subprocess.Popen[bytes]:
     """Start PostgreSQL without waiting for it. Poll `accepts_connections` to detect readiness."""
     _fix_stale_pid_file(config.data / PID_FILE)
 
@@ -240,7 +240,7 @@ def _fix_stale_pid_file(pid_file: Path) -> None:
         program = Path(f"/proc/{int(pid)}/cmdline").read_bytes().partition(b"\0")[0]
         if b"postgres" not in program:
             pid_file.write_text(f"{os.getpid()}\n{rest}")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # No pid file, no such process, or no access to /proc.
 
 
@@ -250,7 +250,7 @@ def find_server(data: Path) -> ProcessIdentity | None:
         pid = int((data / PID_FILE).read_text().partition("\n")[0])
         # The pid file may be stale. A server's working directory is its data directory.
         return identify_process(pid) if data.samefile(f"/proc/{pid}/cwd") else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -265,7 +265,7 @@ def accepts_connections(data: Path, pid: int) -> bool:
 
 def _start(
     argv: list[str], data: Path, config: PostgresConfig, parent_death_signal: signal.Signals
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     """Start a PostgreSQL program in a minimal environment, so that an inherited PGDATA or locale cannot affect it."""
     environ = {"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"}
     spec = ChildProcessSpec(argv, config.log, parent_death_signal, environ, data, config.user)

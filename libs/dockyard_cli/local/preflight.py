@@ -16,6 +16,9 @@ from dockyard_cli.local.state import PersistentPortsAndSecrets
 from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System
 
+# Redis's client would take a third of the import time of `dockyard up`.
+lazy from dockyard.messaging.redis_streams import RedisStreamsBroker
+
 
 def with_secrets(
     persistent: PersistentPortsAndSecrets, names: Sequence[str], plugin: Plugin
@@ -86,9 +89,6 @@ def check_embedded_databases(options: PlatformOptions) -> None:
 
 async def check_redis(url: str, namespace: str) -> None:
     """Check that the services can use an external Redis, and raise `HostEnvironmentError` if they cannot."""
-    # Imported lazily, because it would take a third of the import time of `dockyard up`.
-    from dockyard.messaging.redis_streams import RedisStreamsBroker  # noqa: PLC0415
-
     try:
         broker = RedisStreamsBroker.open(url, namespace)
         try:

@@ -6,6 +6,9 @@ from contextlib import closing
 import asyncpg
 import httpx
 
+# Redis's client would take a third of the import time of `dockyard up`.
+lazy from redis.asyncio import Redis, RedisError
+
 from dockyard_cli.system import HOST
 
 TIMEOUT_SECONDS = 2.0
@@ -29,7 +32,7 @@ async def postgres_responds(url: str) -> bool:
     try:
         connection = await asyncpg.connect(url, ssl=False, timeout=TIMEOUT_SECONDS)
         await connection.close(timeout=TIMEOUT_SECONDS)
-    except (OSError, asyncpg.InterfaceError, asyncpg.PostgresConnectionError):
+    except OSError, asyncpg.InterfaceError, asyncpg.PostgresConnectionError:
         return False
     except asyncpg.PostgresError:
         # A server that is recovering, or has no free connection, must not be restarted.
@@ -39,13 +42,10 @@ async def postgres_responds(url: str) -> bool:
 
 async def redis_responds(url: str) -> bool:
     """Return whether Redis responds to PING."""
-    # Imported lazily, because it would take a third of the import time of `dockyard up`.
-    from redis.asyncio import Redis, RedisError  # noqa: PLC0415
-
     try:
         async with asyncio.timeout(TIMEOUT_SECONDS), Redis.from_url(url) as client:
             return bool(await client.ping())
-    except (OSError, RedisError):
+    except OSError, RedisError:
         return False
 
 
@@ -74,5 +74,5 @@ async def _get(port: int, path: str) -> httpx.Response | None:
         ) as client:
             response = await client.get(f"http://{HOST}:{port}{path}")
             return response.raise_for_status()
-    except (OSError, httpx.HTTPError):
+    except OSError, httpx.HTTPError:
         return None

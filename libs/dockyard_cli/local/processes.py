@@ -100,7 +100,7 @@ def resource_usage(root: ProcessIdentity) -> ProcessTreeUsage | None:
 def _resident_pages(pid: int, *, with_shared: bool) -> int:
     try:
         _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_text().split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return 0
     return int(resident) - (0 if with_shared else int(shared))
 

@@ -59,7 +59,7 @@ def find_redis(search_path: str) -> Path:
 
 def spawn_redis(
     program: Path, config: RedisConfig, users: Sequence[str] = ()
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     """Start Redis without waiting for it. Poll `probes.redis_responds` to detect readiness.
 
     `users` has the arguments of `ACL SETUSER` for each user besides the default one, which is the administrator.

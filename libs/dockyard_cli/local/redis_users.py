@@ -10,6 +10,10 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any
 from urllib.parse import urlsplit
 
+# Redis's client would take a third of the import time of `dockyard up`.
+lazy from redis import exceptions
+lazy from redis.exceptions import RedisError
+
 import dockyard
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local import state
@@ -21,6 +25,7 @@ from dockyard_cli.redis_rules import (
     service_rules,
     user_name,
 )
+lazy from dockyard.network import redis_client, redis_sentinel
 
 COMMAND_TIMEOUT_SECONDS = 5.0
 
@@ -32,7 +37,7 @@ def get_user(persistent: state.PersistentPortsAndSecrets, service: str) -> Redis
 
 
 async def grant_access(
-    home: PlatformHomeDirectory, name: str, service: "dockyard.Service[Any] | None"
+    home: PlatformHomeDirectory, name: str, service: dockyard.Service[Any] | None
 ) -> None:
     """Create or update the Redis user of a service of a started instance.
 
@@ -95,25 +100,18 @@ async def can_create_users(url: str, namespace: str) -> bool:
 
 async def _execute(node: Any, command: str) -> Any:
     """Run an ACL command, and return None if the node is down. `restore_users` catches up with it later."""
-    from redis import exceptions  # noqa: PLC0415
-
     first, second, *arguments = command.split()
     try:
         return await node.execute_command(f"{first} {second}", *arguments)
     except exceptions.ResponseError as error:
         raise HostEnvironmentError(f"Redis refused {first} {second}: {error}") from None
-    except (exceptions.RedisError, OSError):
+    except exceptions.RedisError, OSError:
         return None
 
 
 @asynccontextmanager
 async def _connect_to_all(url: str) -> AsyncIterator[Sequence[tuple[Any, bool]]]:
     """Yield a client for each server behind a URL, with whether it is a sentinel. Redis does not replicate users."""
-    # Imported lazily, because they would take a third of the import time of `dockyard up`.
-    from redis.exceptions import RedisError  # noqa: PLC0415
-
-    from dockyard.network import redis_client, redis_sentinel  # noqa: PLC0415
-
     async with AsyncExitStack() as stack:
 
         async def connect(url: str) -> Any:

@@ -40,7 +40,7 @@ def read_version(program: Path) -> str:
         result = subprocess.run(
             command, capture_output=True, text=True, check=False, timeout=VERSION_TIMEOUT_SECONDS
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
 
     return result.stdout

@@ -61,7 +61,7 @@ class PersistentPortsAndSecrets:
     development_key: str = field(default="", repr=False)
     development_public_key: str = field(default="", repr=False)
 
-    def at_offset(self, offset: int) -> "PersistentPortsAndSecrets":
+    def at_offset(self, offset: int) -> PersistentPortsAndSecrets:
         """Return the platform's saved ports and secrets, adjusted to the offset that is added to all its ports.
 
         If the offset has changed, the ports of the servers are reset to unassigned.
@@ -116,10 +116,10 @@ class RecordedPlatformState:
     # The managed servers and service processes, by name.
     running: dict[str, RecordedProcessState] = field(default_factory=dict)
 
-    def with_process(self, name: str, process: RecordedProcessState) -> "RecordedPlatformState":
+    def with_process(self, name: str, process: RecordedProcessState) -> RecordedPlatformState:
         return replace(self, running=self.running | {name: process})
 
-    def stopped(self) -> "RecordedPlatformState":
+    def stopped(self) -> RecordedPlatformState:
         """Return a copy of the local platform's recorded state that marks it as "down", with no processes."""
         return replace(self, phase="down", supervisor=None, excepted={}, running={})
 

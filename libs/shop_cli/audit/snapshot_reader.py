@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import asyncpg
 import msgspec
@@ -34,7 +34,7 @@ from shop_cli.audit.records import (
 )
 from shop_cli.audit.table_cursor import TableCursor, TableQuery
 
-Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
+type Connection = asyncpg.Connection[asyncpg.Record]
 
 # Enough for the server to sort a ledger of a million payments.
 STATEMENT_TIMEOUT_SECONDS = 120.0
@@ -179,7 +179,7 @@ TABLE_QUERIES = (
 KNOWN_SERVICES = frozenset({"psp", *(table.service for table in TABLE_QUERIES)})
 
 
-async def read_records(db: Databases) -> AsyncGenerator[AuditRecords, None]:
+async def read_records(db: Databases) -> AsyncGenerator[AuditRecords]:
     """Yield the rows that the audit checks, from all databases, in chunks that keep each order's rows together.
 
     Raises:

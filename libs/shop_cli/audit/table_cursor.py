@@ -56,7 +56,7 @@ class TableCursor:
         """
         return None if self._is_exhausted else self.table.get_key(self._buffer[-1])
 
-    async def fill(self, connection: "asyncpg.Connection[asyncpg.Record]") -> None:
+    async def fill(self, connection: asyncpg.Connection[asyncpg.Record]) -> None:
         """Fetch rows into the cursor's buffer until it holds a full page or the query has no more rows.
 
         Fetching also continues until the buffer holds all rows of at least one transaction id.

@@ -3,11 +3,8 @@
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from shop_cli.audit.records import AuditRecords, CheckoutRecord, OrderRecord
-
-T = TypeVar("T")
 
 SUCCESSFUL_ORDER_STATUSES = frozenset({"confirmed", "shipped"})
 FAILED_ORDER_STATUSES = frozenset({"rejected", "cancelled"})
@@ -52,7 +49,7 @@ class StockAndParcelTotals:
     held: Counter[str] = field(default_factory=Counter)
     parcels: Counter[tuple[str, str, str]] = field(default_factory=Counter)
 
-    def add(self, other: "StockAndParcelTotals") -> None:
+    def add(self, other: StockAndParcelTotals) -> None:
         self.deducted.update(other.deducted)
         self.held.update(other.held)
         self.parcels.update(other.parcels)
@@ -127,7 +124,7 @@ def _compute_totals(records: AuditRecords) -> StockAndParcelTotals:
     return totals
 
 
-def _group_by(items: Iterable[T], key: Callable[[T], str]) -> Mapping[str, Sequence[T]]:
+def _group_by[T](items: Iterable[T], key: Callable[[T], str]) -> Mapping[str, Sequence[T]]:
     groups: dict[str, list[T]] = defaultdict(list)
     for item in items:
         groups[key(item)].append(item)

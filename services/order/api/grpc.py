@@ -228,5 +228,5 @@ def _to_history_event(event: RecordedEvent) -> order_pb2.HistoryEvent:
 def _parse_timestamp(timestamp: Timestamp) -> datetime:
     try:
         return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC), "time")
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise invalid_field_error("time", "must be a valid timestamp") from None

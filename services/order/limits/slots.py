@@ -50,7 +50,7 @@ async def _wait_until_settled(order_id: str) -> WorkOutcome:
             order = await orders.wait_for(
                 order_id, lambda order: not order.is_in_progress, 2 * MAX_STALL_SECONDS
             )
-        except (NotFoundError, UnavailableError):
+        except NotFoundError, UnavailableError:
             await asyncio.sleep(LOOKUP_DELAY_SECONDS)
             continue
 

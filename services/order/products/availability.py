@@ -125,7 +125,7 @@ class FallbackAvailabilityReader:
             # Do not wait behind the batch that is the breaker's trial call.
             self._inventory.policy.check_breaker()
             product = await self._fetch(sku)
-        except (UnavailableError, InDoubtError):
+        except UnavailableError, InDoubtError:
             return await self._load_cached(sku)
 
         if product is None:
@@ -144,7 +144,7 @@ class FallbackAvailabilityReader:
             self._inventory.policy.check_breaker()
             async with asyncio.timeout(PAGE_WAIT_SECONDS):
                 response = await self._fetch_page(query)
-        except (TimeoutError, UnavailableError, InDoubtError):
+        except TimeoutError, UnavailableError, InDoubtError:
             return await self._load_cached_page(query)
 
         products = [_from_inventory(product) for product in response.products]

@@ -123,7 +123,7 @@ async def _catch_up(position: int | None) -> None:
         raise invalid_position_error(str(position)) from None
 
 
-async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[Any]]]:
+async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[*tuple[Any, ...]]]]:
     """Return the read model's position and a page of its orders, both from one snapshot."""
     order = aliased(OrderRow, page.subquery(), name="order")
     reached = select(order_view.checkpoint.label("position")).subquery()
@@ -144,7 +144,7 @@ async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[Any]]]:
     return rows[0].position, [row for row in rows if row.order is not None]
 
 
-async def _newest_state(row: Row[Any]) -> Order | OrderRow:
+async def _newest_state(row: Row[*tuple[Any, ...]]) -> Order | OrderRow:
     """Return a listed order's row. If it is quarantined, try to load the order from its events."""
     order: Order | OrderRow = row.order
     if row.is_quarantined:

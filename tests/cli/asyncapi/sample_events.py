@@ -26,7 +26,7 @@ class Planned(BaseModel):
     trip_id: str = Field(alias="tripId")
     leg: Train | Ferry = Field(discriminator="kind")
     position: tuple[int, str]
-    replaces: "Planned | None" = None
+    replaces: Planned | None = None
 
 
 @dataclass

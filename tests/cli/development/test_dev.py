@@ -70,7 +70,7 @@ class Project:
         }
         self.processes: list[subprocess.Popen[bytes]] = []
 
-    def start(self, command: str, output: str, **variables: str) -> "subprocess.Popen[bytes]":
+    def start(self, command: str, output: str, **variables: str) -> subprocess.Popen[bytes]:
         """Start a shell command in its own process group, as a terminal does, with its output in a file."""
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         with (self.directory.parent / output).open("wb") as file:

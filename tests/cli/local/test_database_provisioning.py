@@ -46,7 +46,7 @@ def prefix() -> str:
 @pytest_asyncio.fixture
 async def admin(
     postgres_server: str, prefix: str
-) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
+) -> AsyncIterator[asyncpg.Connection[asyncpg.Record]]:
     """Provide a PostgreSQL admin connection, then drop every database and role whose name starts with `prefix`."""
     connection = await asyncpg.connect(postgres_server)
     yield connection
@@ -78,7 +78,7 @@ async def fetch_value(url: str, query: str) -> object:
 
 
 async def test_each_service_has_its_database_and_cannot_see_the_others(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     prefix: str,
     specs: list[DatabaseSpec],
@@ -100,7 +100,7 @@ async def test_each_service_has_its_database_and_cannot_see_the_others(
 
 
 async def test_repeated_provisioning_keeps_the_data_and_sets_new_passwords(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     specs: list[DatabaseSpec],
     migrations: Path,
@@ -121,7 +121,7 @@ async def test_repeated_provisioning_keeps_the_data_and_sets_new_passwords(
 
 
 async def create_admin(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, privileges: str
+    admin: asyncpg.Connection[asyncpg.Record], postgres_server: str, name: str, privileges: str
 ) -> str:
     """Create a PostgreSQL login role with `privileges`, such as "CREATEDB", and return its connection URL."""
     await admin.execute(f"CREATE ROLE {name} LOGIN {privileges} PASSWORD 'secret'")
@@ -129,7 +129,7 @@ async def create_admin(
 
 
 async def test_provisioning_does_not_need_a_superuser(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     prefix: str,
     specs: list[DatabaseSpec],
@@ -144,7 +144,7 @@ async def test_provisioning_does_not_need_a_superuser(
 
 
 async def test_admin_without_createrole_owns_the_databases(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     prefix: str,
     specs: list[DatabaseSpec],
@@ -161,7 +161,7 @@ async def test_admin_without_createrole_owns_the_databases(
 
 
 async def test_missing_createdb_raises_a_clear_error(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     prefix: str,
     specs: list[DatabaseSpec],
@@ -183,7 +183,7 @@ async def test_unreachable_server_error_hides_the_password(specs: list[DatabaseS
 
 
 async def test_wrong_password_raises_a_clear_error(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+    admin: asyncpg.Connection[asyncpg.Record], postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
     wrong_url = build_database_url(postgres_server, "postgres", "unknown_role", "hidden")
     with pytest.raises(
@@ -194,7 +194,7 @@ async def test_wrong_password_raises_a_clear_error(
 
 
 async def test_the_first_start_works_through_pgbouncer(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     specs: list[DatabaseSpec],
     server_directory: Path,
@@ -209,7 +209,7 @@ async def test_the_first_start_works_through_pgbouncer(
 
 
 async def test_a_role_that_pgbouncer_does_not_know_is_named(
-    admin: "asyncpg.Connection[asyncpg.Record]",
+    admin: asyncpg.Connection[asyncpg.Record],
     postgres_server: str,
     specs: list[DatabaseSpec],
     server_directory: Path,
@@ -223,7 +223,7 @@ async def test_a_role_that_pgbouncer_does_not_know_is_named(
 
 
 async def test_a_database_of_another_owner_is_reported_with_the_servers_reason(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+    admin: asyncpg.Connection[asyncpg.Record], postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
     await admin.execute(f"CREATE DATABASE {specs[0].name}")
     await admin.execute(f"REVOKE ALL ON DATABASE {specs[0].name} FROM PUBLIC")

@@ -124,7 +124,7 @@ def test_only_first_starts_without_an_own_environment_are_forked(home: Path) -> 
 
 
 @contextmanager
-def start_foreground(home: Path, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
+def start_foreground(home: Path, *arguments: str) -> Iterator[subprocess.Popen[str]]:
     process = subprocess.Popen(
         [*DOCKYARD, "up", "--home", str(home), *arguments],
         env=clean_environ(),

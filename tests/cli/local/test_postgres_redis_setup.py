@@ -57,7 +57,7 @@ def list_names(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.iterdir())
 
 
-def read_cmdline(process: "subprocess.Popen[bytes]") -> str:
+def read_cmdline(process: subprocess.Popen[bytes]) -> str:
     return Path(f"/proc/{process.pid}/cmdline").read_text()
 
 

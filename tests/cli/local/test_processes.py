@@ -23,7 +23,7 @@ SLEEP_COMMAND = [sys.executable, "-c", "import signal; signal.pause()"]
 
 
 @pytest.fixture
-def sleeper(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
+def sleeper(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     process = start_child(
         ChildProcessSpec(SLEEP_COMMAND, tmp_path / "log", signal.SIGKILL, os.environ)
     )
@@ -32,13 +32,13 @@ def sleeper(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
     process.wait()
 
 
-def identity(process: "subprocess.Popen[bytes]") -> ProcessIdentity:
+def identity(process: subprocess.Popen[bytes]) -> ProcessIdentity:
     process_id = identify_process(process.pid)
     assert process_id is not None
     return process_id
 
 
-def test_zombie_process_is_not_alive(sleeper: "subprocess.Popen[bytes]") -> None:
+def test_zombie_process_is_not_alive(sleeper: subprocess.Popen[bytes]) -> None:
     process_id = identity(sleeper)
     assert is_alive(process_id)
     assert send_signal(process_id, signal.SIGKILL)
@@ -49,7 +49,7 @@ def test_zombie_process_is_not_alive(sleeper: "subprocess.Popen[bytes]") -> None
 
 @pytest.mark.parametrize("missing_in", ["python", "kernel"])
 def test_signal_is_sent_without_pidfd(
-    sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch, missing_in: str
+    sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch, missing_in: str
 ) -> None:
     def not_implemented(_: int) -> int:
         raise OSError(errno.ENOSYS, "Function not implemented")
@@ -65,14 +65,14 @@ def test_signal_is_sent_without_pidfd(
     assert sleeper.wait() == -signal.SIGKILL
 
 
-def test_reused_pid_is_never_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
+def test_reused_pid_is_never_signalled(sleeper: subprocess.Popen[bytes]) -> None:
     stale_id = replace(identity(sleeper), start_time="another time")
     assert not is_alive(stale_id)
     assert not send_signal(stale_id, signal.SIGKILL)
     assert sleeper.poll() is None
 
 
-def test_exited_process_is_not_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
+def test_exited_process_is_not_signalled(sleeper: subprocess.Popen[bytes]) -> None:
     process_id = identity(sleeper)
     sleeper.kill()
     sleeper.wait()
@@ -80,7 +80,7 @@ def test_exited_process_is_not_signalled(sleeper: "subprocess.Popen[bytes]") -> 
     assert resource_usage(process_id) is None
 
 
-def test_wait_for_exit_returns_the_survivors(sleeper: "subprocess.Popen[bytes]") -> None:
+def test_wait_for_exit_returns_the_survivors(sleeper: subprocess.Popen[bytes]) -> None:
     assert wait_for_exit([identity(sleeper)], CLOCK, timeout_seconds=0) == [identity(sleeper)]
 
 
@@ -146,5 +146,5 @@ signal.pause()
     assert wait_for_exit([child], CLOCK, WAIT_TIMEOUT_SECONDS) == []
 
 
-def test_a_child_has_a_process_group_of_its_own(sleeper: "subprocess.Popen[bytes]") -> None:
+def test_a_child_has_a_process_group_of_its_own(sleeper: subprocess.Popen[bytes]) -> None:
     assert os.getpgid(sleeper.pid) == sleeper.pid

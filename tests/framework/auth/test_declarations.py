@@ -63,6 +63,10 @@ UNDECLARED: dict[str, tuple[Callable[[Service[Any]], object], str]] = {
     "route": (lambda service: service.app.get("/lamps")(list_lamps), "GET /lamps"),
     "included router": (include_nested_router, "GET /v1/lamps"),
     "second method": (declare_only_get, "DELETE /lamps"),
+    "path of the documentation": (
+        lambda service: service.app.post("/openapi.json")(list_lamps),
+        "POST /openapi.json",
+    ),
     "hidden": (
         lambda service: service.app.get("/lamps", include_in_schema=False)(list_lamps),
         "GET /lamps",

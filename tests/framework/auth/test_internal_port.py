@@ -132,7 +132,9 @@ async def test_pair_secret_identifies_the_service_and_its_role_decides(url: str)
 
 
 async def test_client_sends_the_first_secret_of_its_pair(url: str) -> None:
-    settings = SETTINGS | {"peers": {"trips": "127.0.0.1:1", "flights": "127.0.0.1:1"}}
+    settings: dict[str, Any] = SETTINGS | {
+        "peers": {"trips": "127.0.0.1:1", "flights": "127.0.0.1:1"}
+    }
     async with run_service(declare_hotels(), url, **settings) as hotels:
         assert hotels.context.grpc_client("trips").metadata == secret(NEW_SECRET)
         assert hotels.context.grpc_client("flights").metadata == secret(FLIGHTS_SECRET)

@@ -334,7 +334,7 @@ async def call_while_tables_grow(
 
 
 async def analyse_empty_tables(
-    connection: "asyncpg.Connection[asyncpg.Record]", deleted_row_count: int
+    connection: asyncpg.Connection[asyncpg.Record], deleted_row_count: int
 ) -> None:
     """Analyse the tables of `NUMBERED_ROWS` for the last time.
 
@@ -349,9 +349,7 @@ async def analyse_empty_tables(
         await connection.execute(f"ANALYZE dockyard.{table}")
 
 
-async def insert_numbered_rows(
-    connection: "asyncpg.Connection[asyncpg.Record]", count: int
-) -> None:
+async def insert_numbered_rows(connection: asyncpg.Connection[asyncpg.Record], count: int) -> None:
     for table, (columns, values) in NUMBERED_ROWS.items():
         await connection.execute(
             f"INSERT INTO dockyard.{table} ({columns})"  # noqa: S608
@@ -360,7 +358,7 @@ async def insert_numbered_rows(
 
 
 async def copy_row(
-    connection: "asyncpg.Connection[asyncpg.Record]", table: str, key_columns: list[str]
+    connection: asyncpg.Connection[asyncpg.Record], table: str, key_columns: list[str]
 ) -> None:
     """Insert `ROW_COUNT` copies of one of a table's rows, each with its own key."""
     columns = [name for (name,) in await connection.fetch(SELECT_COLUMNS, table)]
@@ -387,7 +385,7 @@ async def find_scanned_tables(url: str) -> list[str]:
 
 
 @asynccontextmanager
-async def connect(url: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
+async def connect(url: str) -> AsyncIterator[asyncpg.Connection[asyncpg.Record]]:
     connection = await asyncpg.connect(url)
     try:
         yield connection

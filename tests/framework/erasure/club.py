@@ -42,7 +42,7 @@ class Guest(BaseModel):
     email: Annotated[str | None, Personal(subject="guest_id")] = Field(alias="e-mail")
 
     @classmethod
-    def of(cls, guest_id: str) -> "Guest":
+    def of(cls, guest_id: str) -> Guest:
         return cls.model_validate({"guestId": guest_id, "e-mail": address_of(guest_id)})
 
 

@@ -552,7 +552,7 @@ async def test_a_service_must_be_able_to_erase_what_it_stores(url: str) -> None:
 
 @dataclass(frozen=True)
 class Receipt:
-    signature: "Annotated[Signature | None, Personal()]"
+    signature: Annotated[Signature | None, Personal()]
 
 
 # Its result's mark cannot be seen yet.

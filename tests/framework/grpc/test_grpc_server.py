@@ -210,7 +210,7 @@ async def test_internal_error_is_masked_and_logged_once(
     assert type(restored) is InDoubtError and restored.details == {"trace_id": TRACEPARENT[3:35]}
     errors = logged_errors(caplog)
     assert [record.getMessage() for record in errors] == ["gRPC call failed"]
-    assert errors[0].exc_info is not None and SECRET in str(errors[0].exc_info[1])
+    assert errors[0].exc_info and SECRET in str(errors[0].exc_info[1])
 
 
 async def test_timed_out_call_is_in_doubt(

@@ -24,7 +24,7 @@ class Account(Base):
     balance: Mapped[int]
     credit: Mapped[int] = mapped_column(deferred=True)
     tags: Mapped[list[str]] = mapped_column(JSONB)
-    invoices: Mapped[list["Invoice"]] = relationship(back_populates="account")
+    invoices: Mapped[list[Invoice]] = relationship(back_populates="account")
 
 
 class Invoice(Base):

@@ -46,7 +46,7 @@ class Wallet(Base):
 class Account(Wallet):
     __tablename__ = "accounts"
 
-    cards: Mapped[list["Card"]] = relationship(
+    cards: Mapped[list[Card]] = relationship(
         back_populates="account", cascade="all, delete-orphan", order_by="Card.id"
     )
 
@@ -314,7 +314,7 @@ class Interpreter:
                     raise UndoError
                 if savepoint.ending == "violate a constraint":
                     self._session.add(VaultEntry(amount=None))
-        except (UndoError, IntegrityError):
+        except UndoError, IntegrityError:
             self.added = added_before
             self._kept = kept_before
 

@@ -71,7 +71,7 @@ class Savepoint:
     """A `session.begin_nested()` block. Every ending except "release" rolls it back."""
 
     ending: Ending
-    steps: "Program"
+    steps: Program
 
 
 Program = tuple[Step | Savepoint, ...]

@@ -61,7 +61,7 @@ class Customer(Base):
     deferred: Mapped[Any] = mapped_column(GeneratedDefault, deferred=True)
     handle: Mapped[Any] = mapped_column(Opaque)
     handles: Mapped[Any] = mapped_column(ARRAY(Opaque))
-    friend: Mapped["Customer"] = relationship(remote_side="Customer.id")
+    friend: Mapped[Customer] = relationship(remote_side="Customer.id")
 
 
 @pytest.fixture

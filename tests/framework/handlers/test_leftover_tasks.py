@@ -25,7 +25,7 @@ service = Service("hotels")
 class Race:
     """Two handlers. The first is rejected while its task is paused, and the second lets that task finish."""
 
-    def __init__(self, write: "Write") -> None:
+    def __init__(self, write: Write) -> None:
         self.is_paused, self.may_resume = asyncio.Event(), asyncio.Event()
         self._write = write
         self._tasks: list[asyncio.Future[tuple[None]]] = []

@@ -153,9 +153,7 @@ async def test_reads_their_tokens_and_calls_after_the_commit_need_no_declaration
     received: list[str],
 ) -> None:
     class TokenAuth(httpx.Auth):
-        def auth_flow(
-            self, request: httpx.Request
-        ) -> Generator[httpx.Request, httpx.Response, None]:
+        def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response]:
             yield bank().build_request("POST", "/token")
             yield request
 

@@ -375,7 +375,7 @@ def test_a_simulation_keeps_requests_and_events_as_they_were_sent() -> None:
 def test_a_copy_keeps_shared_parts_and_cycles() -> None:
     @dataclass
     class Node:
-        links: list["Node"]
+        links: list[Node]
 
     parent = Node([])
     child = Node([parent])

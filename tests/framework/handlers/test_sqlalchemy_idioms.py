@@ -44,7 +44,7 @@ class Team(Base):
     __tablename__ = "teams"
 
     id: Mapped[int] = mapped_column(primary_key=True)
-    heroes: Mapped[list["Hero"]] = relationship(order_by="Hero.id", cascade="all, delete-orphan")
+    heroes: Mapped[list[Hero]] = relationship(order_by="Hero.id", cascade="all, delete-orphan")
 
 
 class Hero(Base):

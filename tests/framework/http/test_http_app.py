@@ -201,7 +201,7 @@ async def test_internal_error_is_masked_and_logged_once(
     assert "hunter2" not in response.text and "Traceback" not in response.text
     errors = [record for record in caplog.records if record.levelno >= logging.ERROR]
     assert [record.getMessage() for record in errors] == ["HTTP request failed"]
-    assert errors[0].exc_info is not None and SECRET in str(errors[0].exc_info[1])
+    assert errors[0].exc_info and SECRET in str(errors[0].exc_info[1])
 
 
 async def test_error_during_a_response_closes_the_connection(

@@ -111,7 +111,7 @@ class Worker:
         return note
 
     @asynccontextmanager
-    async def run(self, *, background_tasks: bool = False) -> AsyncIterator["Worker"]:
+    async def run(self, *, background_tasks: bool = False) -> AsyncIterator[Worker]:
         async def release() -> None:
             self._stopping.set()
 

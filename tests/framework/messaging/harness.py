@@ -78,7 +78,7 @@ class MessagingHarness:
         self.consumers = {group: self.new_consumer(group) for group in GROUPS}
 
     @classmethod
-    async def open(cls, url: str, redis_url: str) -> "MessagingHarness":
+    async def open(cls, url: str, redis_url: str) -> MessagingHarness:
         options = with_test_timeouts(**AUTH_SETTINGS)
         settings, stack = (
             ServiceSettings(database_url=url, http_port=1, admin_http_port=1, **options),

@@ -54,7 +54,7 @@ class RedisFailoverProxy:
 
     async def open(
         self, closing: AsyncExitStack, tls: ssl.SSLContext | None = None
-    ) -> "RedisFailoverProxy":
+    ) -> RedisFailoverProxy:
         server = await asyncio.start_server(self._connect, HOST, self.port, ssl=tls)
         closing.callback(self._close, server)
         return self

@@ -34,8 +34,8 @@ class Lamps:
 
     url: str
     directory: Path
-    sql: "asyncpg.Connection[Any]"
-    other: "asyncpg.Connection[Any]"
+    sql: asyncpg.Connection[Any]
+    other: asyncpg.Connection[Any]
 
     def write(
         self, revision: str, parent: str | None, *lines: str, header: str = "", name: str = ""

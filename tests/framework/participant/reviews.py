@@ -62,7 +62,8 @@ class ReviewingConsulate:
         status = self.statuses[reference]
         await self._respond(name, call)
         if status == "reviewing":
-            raise PendingError("under review", **{"reference": reference} | self.answer)
+            options: dict[str, Any] = {"reference": reference, **self.answer}
+            raise PendingError("under review", **options)
         if status in {"refused", "dropped"}:
             raise RejectedError(f"the application was {status}", code=status)
         return Visa(application.name)

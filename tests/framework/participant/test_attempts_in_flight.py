@@ -44,7 +44,7 @@ class Process:
     visas: Replica
     clock: ReplicaClock
 
-    async def begin(self, work: Awaitable[Any]) -> tuple["asyncio.Future[Any]", str]:
+    async def begin(self, work: Awaitable[Any]) -> tuple[asyncio.Future[Any], str]:
         """Start some work, and return it with what it does first: `calls` or `waits`."""
         calls, waits, future = (
             len(self.visas.consulate.calls),

@@ -100,7 +100,7 @@ class BackgroundTaskErrorInjector:
     async def run(self) -> None:
         await self
 
-    def __await__(self) -> Generator[Any, Any, None]:
+    def __await__(self) -> Generator[Any, Any]:
         steps = self._target().__await__()
         step = partial(steps.send, None)
         while True:
@@ -123,7 +123,7 @@ class BackgroundTaskErrorInjector:
                 self._remaining_errors.clear()
                 step = partial(steps.throw, cancelled)
 
-    def _wait_briefly(self, awaited: "asyncio.Future[Any] | None") -> Generator[Any, Any, None]:
+    def _wait_briefly(self, awaited: asyncio.Future[Any] | None) -> Generator[Any, Any]:
         """Wait for the future that the wrapped task awaits, but only briefly while errors remain to inject."""
         if awaited is None:
             yield

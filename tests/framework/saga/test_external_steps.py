@@ -99,8 +99,9 @@ class Agency(Trips):
 
         # A condition writes the log, so only version 2 shows that the step itself makes `quote` durable.
         when = (lambda run: run.input.nights) if version == 1 else None
+        step_options: dict[str, Any] = {"timeout_seconds": WAIT_TIMEOUT_SECONDS, **options}
 
-        @saga.external(when=when, **{"timeout_seconds": WAIT_TIMEOUT_SECONDS} | options)
+        @saga.external(when=when, **step_options)
         async def buy(call: ExternalCall, run: Run) -> Ticket:
             return await self.airline.issue(call, f"{run.input.passport} {run[quote].amount}")
 

@@ -225,7 +225,14 @@ async def test_signals_and_the_timeout_race_on_two_replicas_and_the_senders_lear
             )
             reviews = [APPROVED, DECLINED]
             outcomes = await first.race(
-                *map(Loans.signal, (first, second), [loan_id] * 2, [APPROVAL] * 2, reviews)
+                *map(
+                    Loans.signal,
+                    (first, second),
+                    [loan_id] * 2,
+                    [APPROVAL] * 2,
+                    reviews,
+                    strict=True,
+                )
             )
 
             async def has_ended() -> bool:

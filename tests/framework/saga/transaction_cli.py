@@ -18,7 +18,7 @@ class TransactionCliRunner:
         self.url = url
         self._environ = clean_environ(DOCKYARD_ADMIN_URL=url, DOCKYARD_TOKEN=token, COLUMNS="200")
 
-    async def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+    async def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return await asyncio.to_thread(
             forked_module_runner.run,
             "dockyard_cli",

@@ -63,7 +63,7 @@ def environ(port: int, **overrides: str) -> dict[str, str]:
     return {**os.environ, **{f"DOCKYARD_SERVICE_{name}": value for name, value in settings.items()}}
 
 
-def run_failing_service(error: str, *, before: str = "true") -> "subprocess.CompletedProcess[str]":
+def run_failing_service(error: str, *, before: str = "true") -> subprocess.CompletedProcess[str]:
     """Run a minimal service whose background task raises `error`, and return the finished process.
 
     `before` is a shell command that runs first, for example to set resource limits.
@@ -71,7 +71,7 @@ def run_failing_service(error: str, *, before: str = "true") -> "subprocess.Comp
     return run_service(f"raise {error}", before)
 
 
-def run_service(loop: str, before: str = "true") -> "subprocess.CompletedProcess[str]":
+def run_service(loop: str, before: str = "true") -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [
             "/bin/sh",
@@ -231,7 +231,7 @@ def test_stopping_process_gets_no_new_connections_on_a_shared_port() -> None:
     command = [sys.executable, "-c", slow.format(loop="await asyncio.Event().wait()")]
     with ExitStack() as stack:
 
-        def start() -> "subprocess.Popen[bytes]":
+        def start() -> subprocess.Popen[bytes]:
             process = subprocess.Popen(
                 command, env=environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true")
             )
@@ -354,7 +354,7 @@ sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
 """
 
 
-def start_hanging_service(drain_seconds: float, **code: str) -> "subprocess.Popen[str]":
+def start_hanging_service(drain_seconds: float, **code: str) -> subprocess.Popen[str]:
     code = {"starting": "pass", "running": "pass", "closing": "pass"} | code
     command = [sys.executable, "-c", HANGING_SCRIPT.format(**code)]
     environment = environ(free_port(), DRAIN_SECONDS=str(drain_seconds))

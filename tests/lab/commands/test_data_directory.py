@@ -28,7 +28,7 @@ def shop(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
         yield platform
 
 
-def paste(command: str, shop: LocalPlatform) -> "subprocess.CompletedProcess[str]":
+def paste(command: str, shop: LocalPlatform) -> subprocess.CompletedProcess[str]:
     """Run a command in a shell whose other `dockyard` commands would use `shop`. It must succeed."""
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     result = subprocess.run(

@@ -45,7 +45,7 @@ def demo_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
 
 def demo(
     platform: LocalPlatform, coordination: str, orders: int = ORDERS
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     return dockyard(platform, "demo", "--coordination", coordination, "--orders", str(orders))
 
 

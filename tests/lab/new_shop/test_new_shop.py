@@ -55,11 +55,11 @@ FRAMEWORK_NAMES = re.compile(
 )
 
 
-def run(*command: str | Path, cwd: Path = ROOT) -> "subprocess.CompletedProcess[str]":
+def run(*command: str | Path, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
 
 
-def dockyard(*arguments: str | Path, cwd: Path = ROOT) -> "subprocess.CompletedProcess[str]":
+def dockyard(*arguments: str | Path, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
     return run(sys.executable, "-B", "-P", "-m", "dockyard_cli", *arguments, cwd=cwd)
 
 

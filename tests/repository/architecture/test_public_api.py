@@ -72,7 +72,9 @@ def is_documented(module: str, name: str) -> bool:
     ):
         match statement:
             case (
-                ast.Assign(targets=[ast.Name(id=id_)]) | ast.AnnAssign(target=ast.Name(id=id_))
+                ast.Assign(targets=[ast.Name(id=id_)])
+                | ast.AnnAssign(target=ast.Name(id=id_))
+                | ast.TypeAlias(name=ast.Name(id=id_))
             ) if id_ == name:
                 return isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant)
     # A dataclass without a docstring gets its signature as one.

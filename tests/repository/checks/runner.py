@@ -57,11 +57,11 @@ class Report:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     @classmethod
-    def load(cls, directory: Path) -> "Report | None":
+    def load(cls, directory: Path) -> Report | None:
         """Return the stored report, or None if it is missing or damaged."""
         try:
             stored = json.loads((directory / "report.json").read_text())
-        except (FileNotFoundError, json.JSONDecodeError):
+        except FileNotFoundError, json.JSONDecodeError:
             return None
 
         results = {name: StageResult(**item) for name, item in stored["stages"].items()}
@@ -235,7 +235,7 @@ def _run_command(
             output.flush()
 
 
-def _stop(process: "subprocess.Popen[bytes]") -> None:
+def _stop(process: subprocess.Popen[bytes]) -> None:
     """Interrupt a command that is still running, so that its fixtures stop their servers. Then kill its group."""
     if process.poll() is None:
         os.killpg(process.pid, signal.SIGINT)

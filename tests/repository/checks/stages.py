@@ -43,7 +43,6 @@ NPM = Requirement("npm", "command -v npm")
 MICROMAMBA = Requirement("micromamba", "command -v micromamba")
 ACTIONLINT = Requirement("actionlint or micromamba", f"command -v actionlint || {MICROMAMBA.probe}")
 ENVOY_WHEEL = Requirement("a platform for which Envoy has a wheel", "make has-envoy-wheel")
-NEWEST_PYTHON = Requirement("the newest supported Python or micromamba", "make has-newest-python")
 
 PYTHON = ".venv/bin/python"
 PYTEST = f"{PYTHON} -m pytest"
@@ -105,13 +104,6 @@ CI_STAGES = (
         f"{CHECK_MANIFESTS} -m 'not sweep'",
         overlaps=True,
     ),
-    Stage(
-        "setup-newest",
-        "Install the environment of the stage `test`, with the newest Python",
-        "make newest-environment",
-        (NEWEST_PYTHON,),
-        overlaps=True,
-    ),
     Stage("types", "mypy in strict mode", "make types", overlaps=True),
     Stage(
         "contracts",
@@ -134,14 +126,14 @@ CI_STAGES = (
     ),
     Stage(
         "pins",
-        "Every pinned package has a wheel for each supported platform and Python",
+        "Every pinned package has a wheel for each supported platform",
         "make pins-check",
         overlaps=True,
     ),
     Stage(
         "test",
-        "The unit tests, and a test of each guarantee and pattern on real servers, with the newest Python if installed",
-        "make test WARNINGS= $(if [ -f .venv/newest/.installed ]; then echo VENV=.venv/newest; fi)",
+        "The unit tests, and a test of each guarantee and pattern on real servers",
+        "make test WARNINGS=",
     ),
     Stage(
         "costs",
@@ -222,9 +214,9 @@ SLOW_STAGES = (
     ),
     Stage(
         "stranger",
-        "The README and its patterns in a fresh clone, as an ordinary user with the newest Python and no servers",
+        "The README and its patterns in a fresh clone, as an ordinary user with Python and no servers",
         f"{PYTEST} --verbose tests/repository/docs/stranger_checks.py",
-        (NEWEST_PYTHON, CURL),
+        (CURL,),
         timeout_minutes=60,
     ),
     Stage(

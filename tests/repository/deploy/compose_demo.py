@@ -61,7 +61,7 @@ def run_demo(project: ComposeProject, directory: Path) -> dict[str, Any]:
     }
 
 
-def _kill_on_progress(project: ComposeProject, progress: "Iterator[str]") -> Iterator[str]:
+def _kill_on_progress(project: ComposeProject, progress: Iterator[str]) -> Iterator[str]:
     """Forward the demo's progress lines, kill each service in `KILLS` when it is due, and yield its name."""
     pending_kills = dict(KILLS)
     for line in progress:

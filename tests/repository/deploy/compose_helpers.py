@@ -43,7 +43,7 @@ class DockerCli:
     compose: tuple[str, ...]
 
     @classmethod
-    def find(cls) -> "DockerCli":
+    def find(cls) -> DockerCli:
         """Find a working Docker client and Compose command, or raise `DockerUnavailableError`."""
         client = os.environ.get("DOCKER") or shutil.which("docker")
         if client is None or _fails([client, "info"]):

@@ -74,7 +74,7 @@ class ExistingApp:
         commands = commands.replace("dockyard up", f"dockyard up --port-offset {self.port_offset}")
         return self.shell.run(commands.replace(":8000", f":{self._port}"))
 
-    def start(self, command: str, **variables: str) -> "subprocess.Popen[bytes]":
+    def start(self, command: str, **variables: str) -> subprocess.Popen[bytes]:
         """Start a command in a process group of its own, which writes to a new `log` and is killed in the end."""
         self.log.unlink(missing_ok=True)
         with self.log.open("wb") as log:
@@ -89,7 +89,7 @@ class ExistingApp:
         self._stack.callback(kill_all, process)
         return process
 
-    def start_server(self) -> "subprocess.Popen[bytes]":
+    def start_server(self) -> subprocess.Popen[bytes]:
         server = self.start(START_SERVER.replace("uvicorn", "exec uvicorn"))
         self.wait_for_log("replica joined the cluster", WORKERS)
         self.http.get("/docs")
@@ -111,7 +111,7 @@ class ExistingApp:
         eventually(has_status)
 
 
-def kill_all(process: "subprocess.Popen[bytes]") -> None:
+def kill_all(process: subprocess.Popen[bytes]) -> None:
     """Kill a process and its children with SIGKILL."""
     if process.returncode is None:
         with suppress(ProcessLookupError):

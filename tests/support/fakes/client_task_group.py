@@ -24,7 +24,7 @@ class ClientTaskGroup:
         """True if any client task is still running."""
         return bool(self._tasks)
 
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a simulated client's coroutine as a task, which is cancelled if it still runs when the group exits."""
         task = self._group.create_task(coroutine)
         self._tasks.add(task)

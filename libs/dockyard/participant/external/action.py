@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from dockyard.commands.command_handler import PrefetchFunction
 from dockyard.context.framework_context import FrameworkContext
@@ -31,16 +31,12 @@ from dockyard.participant.registered_actions import RegisteredAction
 from dockyard.process.failpoints import declare_failpoints
 from dockyard.transaction import Transaction
 
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-T = TypeVar("T")
-
-CallFunction = Callable[[ExternalCall, RequestT], Awaitable[ResultT]]
+type CallFunction[RequestT, ResultT] = Callable[[ExternalCall, RequestT], Awaitable[ResultT]]
 
 CALL_TIMEOUT_SECONDS = 8.0
 
 
-class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
+class ExternalActionHandler[RequestT, ResultT](RegisteredAction[RequestT, ResultT]):
     """An action that calls an outside system, which was declared with `Service.external_action`.
 
     The framework commits the request, calls the function outside any transaction, and commits the result:
@@ -274,7 +270,7 @@ class ExternalActionHandler(RegisteredAction[RequestT, ResultT]):
     def _has_phase(self, phase: str) -> bool:
         return phase in self._functions.by_kind
 
-    def _add(self, kind: CallKind, function: CallFunction[T, Any]) -> ExternalFunction[T]:
+    def _add[T](self, kind: CallKind, function: CallFunction[T, Any]) -> ExternalFunction[T]:
         declared = ExternalFunction(function)
         self._functions.by_kind[kind] = declared
         return declared

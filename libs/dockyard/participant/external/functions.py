@@ -5,7 +5,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from dockyard.commands.command_handler import PrefetchFunction
 from dockyard.context.unit_of_work import UnitOfWork
@@ -20,9 +20,7 @@ from dockyard.participant.external.call_table import UnfinishedCall
 from dockyard.participant.external.plan import KINDS_WITH_OWN_KEY, CallKind
 from dockyard.transaction import Transaction
 
-T = TypeVar("T")
-
-Hook = Callable[[Transaction, T], Awaitable[None]]
+type Hook[T] = Callable[[Transaction, T], Awaitable[None]]
 
 # An attempt lasts for the function's timeout and at most this long.
 ATTEMPT_MARGIN_SECONDS = 5.0
@@ -77,7 +75,7 @@ def identify_call(call: UnfinishedCall) -> ExternalCall:
     )
 
 
-class ExternalFunction(Generic[T]):
+class ExternalFunction[T]:
     """A confirm, cancel or compensation of an external action. Its decorators add writes to the service's database.
 
     Attributes:

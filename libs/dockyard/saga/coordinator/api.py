@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
 from types import EllipsisType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from sqlalchemy import (
     Exists,
@@ -55,11 +55,6 @@ from dockyard.saga.steps.waits import SignalOutcome
 from dockyard.transaction import Transaction, must_be_awaited
 from dockyard.validation import TRANSACTION_ID
 
-InputT = TypeVar("InputT")
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-SignalT = TypeVar("SignalT")
-
 # The alias tells it from an application's table of the same name.
 SAGAS = table(
     "sagas",
@@ -90,7 +85,7 @@ class Coordinator:
         self._sagas = sagas
         self._running = running
 
-    async def run(
+    async def run[InputT](
         self,
         saga: Saga[InputT],
         saga_input: InputT,
@@ -136,7 +131,7 @@ class Coordinator:
         new = NewSaga.of(self._find(saga, saga_id), saga_id, saga_input, business_key)
         return await runtime.run(new, None if key is ... else key, fingerprint, wait_seconds)
 
-    def start(
+    def start[InputT](
         self,
         tx: Transaction,
         saga: Saga[InputT],
@@ -193,7 +188,7 @@ class Coordinator:
         return await self._running().runtime.abort(tx, saga_id, failure)
 
     @must_be_awaited
-    async def signal(
+    async def signal[SignalT](
         self, tx: Transaction, saga_id: str, wait: WaitStep[SignalT], signal: SignalT
     ) -> SignalOutcome:
         """Send a signal to a saga's wait if and when `tx` commits, and return the outcome.
@@ -267,7 +262,7 @@ class Coordinator:
         """Return a SQL expression that is true while a saga is running, waiting, compensating or parked."""
         return exists().where(SAGAS.c.saga_id == saga_id, SAGAS.c.status != "ended")
 
-    async def call(
+    async def call[RequestT, ResultT](
         self,
         action: Action[RequestT, ResultT],
         transaction_id: str,

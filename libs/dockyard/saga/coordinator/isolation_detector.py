@@ -82,7 +82,7 @@ class IsolationDetector:
             ]
             try:
                 is_worse_off = await self._exchange_heartbeat(is_connected=not unreachable)
-            except (UnavailableError, InDoubtError):
+            except UnavailableError, InDoubtError:
                 continue  # Without the database, no saga runs here in either state.
 
             self._unreachable = unreachable

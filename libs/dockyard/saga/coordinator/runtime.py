@@ -170,7 +170,7 @@ class NewSaga(NamedTuple):
     business_key: str
 
     @classmethod
-    def of(cls, saga: CompiledSaga, saga_id: str, saga_input: Any, business_key: str) -> "NewSaga":
+    def of(cls, saga: CompiledSaga, saga_id: str, saga_input: Any, business_key: str) -> NewSaga:
         """Check the input and the key. Raises as `Coordinator.start` does."""
         stored_input = saga.plan.input_codec.to_json(saga_input)
         _check_storable(stored_input, f"the input of saga {saga.plan.name}")

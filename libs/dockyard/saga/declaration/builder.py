@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from types import NoneType
-from typing import Any, Generic, Self, TypeVar, get_type_hints, overload
+from typing import Any, Self, get_type_hints, overload
 
 from dockyard.errors import MAX_WAIT, check_timedelta
 from dockyard.execution_mode import ExecutionMode
@@ -55,20 +55,25 @@ from dockyard.saga.declaration.selection import (
 )
 from dockyard.transaction import Transaction
 
-InputT = TypeVar("InputT")
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
-SignalT = TypeVar("SignalT")
-
-LocalFunction = Callable[[Transaction, SagaRun[InputT]], Awaitable[ResultT]]
-LocalCompensation = Callable[[Transaction, SagaRun[InputT], ResultT], Awaitable[None]]
-ExternalFunction = Callable[[ExternalCall, SagaRun[InputT]], Awaitable[ResultT]]
-ExternalCompensation = Callable[[ExternalCall, SagaRun[InputT], ResultT], Awaitable[None]]
-PrefetchFunction = Callable[[Transaction, Sequence[SagaRun[InputT]]], Awaitable[ResultT]]
-ConditionFunction = Callable[[SagaRun[InputT]], object]
-TimeoutFunction = Callable[[SagaRun[InputT]], timedelta | datetime]
-PendingFunction = Callable[[Transaction, SagaRun[InputT], PendingStep], Awaitable[None]]
-LocalDecorator = Callable[[LocalFunction[InputT, None]], LocalFunction[InputT, None]]
+type LocalFunction[InputT, ResultT] = Callable[[Transaction, SagaRun[InputT]], Awaitable[ResultT]]
+type LocalCompensation[InputT, ResultT] = Callable[
+    [Transaction, SagaRun[InputT], ResultT], Awaitable[None]
+]
+type ExternalFunction[InputT, ResultT] = Callable[
+    [ExternalCall, SagaRun[InputT]], Awaitable[ResultT]
+]
+type ExternalCompensation[InputT, ResultT] = Callable[
+    [ExternalCall, SagaRun[InputT], ResultT], Awaitable[None]
+]
+type PrefetchFunction[InputT, ResultT] = Callable[
+    [Transaction, Sequence[SagaRun[InputT]]], Awaitable[ResultT]
+]
+type ConditionFunction[InputT] = Callable[[SagaRun[InputT]], object]
+type TimeoutFunction[InputT] = Callable[[SagaRun[InputT]], timedelta | datetime]
+type PendingFunction[InputT] = Callable[
+    [Transaction, SagaRun[InputT], PendingStep], Awaitable[None]
+]
+type LocalDecorator[InputT] = Callable[[LocalFunction[InputT, None]], LocalFunction[InputT, None]]
 
 # Before the pivot, compensating is cheap and other sagas may be waiting for the same resources. The attempts
 # last about 15 seconds if they fail at once, and 85 if each one times out.
@@ -84,7 +89,7 @@ MAX_PARALLEL_ITEMS = 100
 MAX_HOLD_TIMEOUT = timedelta(days=1)
 
 
-class LocalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
+class LocalStep[InputT, ResultT](SagaStep[ResultT]):
     """A saga step that runs in a transaction of the coordinator's own database. See `Saga.local`."""
 
     def __init__(
@@ -112,7 +117,7 @@ class LocalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
         return function
 
 
-class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
+class ExternalStep[InputT, ResultT](SagaStep[ResultT]):
     """A saga step that calls an outside system, and whose outcome is stored. See `Saga.external`."""
 
     def __init__(
@@ -162,14 +167,14 @@ class ExternalStep(SagaStep[ResultT], Generic[InputT, ResultT]):
         return function
 
 
-class WaitStep(SagaStep[SignalT]):
+class WaitStep[SignalT](SagaStep[SignalT]):
     """A saga step that waits for a signal. Pass it to `Coordinator.signal`. See `Saga.wait`."""
 
     def _encode(self, signal: SignalT) -> Any:
         return self._step.result_codec.to_json(signal)
 
 
-def encode_signal(wait: WaitStep[SignalT], signal: SignalT) -> Any:
+def encode_signal[SignalT](wait: WaitStep[SignalT], signal: SignalT) -> Any:
     """Return a signal as built-in types. Raises `TypeError` unless it fits `wait`, the result of `Saga.wait`."""
     if not isinstance(wait, WaitStep):
         raise TypeError(
@@ -178,7 +183,7 @@ def encode_signal(wait: WaitStep[SignalT], signal: SignalT) -> Any:
     return wait._encode(signal)
 
 
-class ForEachStep(SagaStep[dict[str, ResultT]]):
+class ForEachStep[ResultT](SagaStep[dict[str, ResultT]]):
     """A saga step that calls an action for each item. Its result maps the keys to the results. See `Saga.for_each`."""
 
     def _read_result(self, results: Mapping[str, Any], mode: ExecutionMode) -> dict[str, ResultT]:
@@ -191,7 +196,7 @@ class ForEachStep(SagaStep[dict[str, ResultT]]):
         return read_rejected_items(self._step.name_in(mode), results)
 
 
-class Saga(Generic[InputT]):
+class Saga[InputT]:
     """A distributed transaction: steps that either all complete, or are compensated in reverse order.
 
     Declare the steps in execution order, then pass the saga to `Service.coordinator`:
@@ -311,7 +316,7 @@ class Saga(Generic[InputT]):
             if step.undoes is not None
         ]
 
-    def step(  # noqa: PLR0913  (independent keyword-only options)
+    def step[RequestT, ResultT](  # noqa: PLR0913  (independent keyword-only options)
         self,
         action: Action[RequestT, ResultT],
         request: Callable[[SagaRun[InputT]], RequestT],
@@ -371,7 +376,7 @@ class Saga(Generic[InputT]):
         step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
         return SagaStep(self._add(step, retry, compensate=compensate, when=when))
 
-    def for_each(  # noqa: PLR0913  (independent keyword-only options)
+    def for_each[RequestT, ResultT](  # noqa: PLR0913  (independent keyword-only options)
         self,
         action: Action[RequestT, ResultT],
         requests: Callable[[SagaRun[InputT]], Iterable[RequestT]],
@@ -427,7 +432,7 @@ class Saga(Generic[InputT]):
         step = replace(step, continues_if_rejected=continue_if_rejected, since=since, until=until)
         return ForEachStep(self._add(step, retry, compensate=compensate))
 
-    def wait(
+    def wait[SignalT](
         self,
         name: str,
         *,
@@ -531,7 +536,7 @@ class Saga(Generic[InputT]):
         undo = Step(name or f"undo-{subject}", activity, kind=kind, undoes=undoes)
         self._add(replace(undo, since=since, until=until), retry)
 
-    def local(
+    def local[ResultT](
         self,
         *,
         name: str = "",
@@ -574,7 +579,7 @@ class Saga(Generic[InputT]):
 
         return declare
 
-    def external(  # noqa: PLR0913  (independent keyword-only options)
+    def external[ResultT](  # noqa: PLR0913  (independent keyword-only options)
         self,
         *,
         name: str = "",
@@ -731,7 +736,7 @@ class Saga(Generic[InputT]):
         self._declaration.on_abort_timeout_seconds = timeout_seconds
         return function
 
-    def prefetch(
+    def prefetch[ResultT](
         self, function: PrefetchFunction[InputT, ResultT]
     ) -> PrefetchFunction[InputT, ResultT]:
         """Declare a function `(tx, runs)` that loads, with one query, the rows that the local functions will read.

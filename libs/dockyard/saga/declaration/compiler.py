@@ -3,8 +3,6 @@
 Every plan has exactly one pivot, which is the decision. `dockyard.saga.tcc` adds the phases around it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Awaitable, Callable, Iterator, Sequence

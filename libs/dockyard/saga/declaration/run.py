@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -13,9 +13,6 @@ from dockyard.payloads import Codec, to_safe_text
 
 if TYPE_CHECKING:
     from dockyard.saga.declaration.definition import Step
-
-InputT = TypeVar("InputT")
-ResultT = TypeVar("ResultT")
 
 
 def transaction_id_of(saga_id: str) -> str:
@@ -28,7 +25,7 @@ def rejection_key(step: str) -> str:
     return f"{step}.rejection"
 
 
-def decode_stored(codec: Codec[ResultT], stored: Any) -> ResultT:
+def decode_stored[ResultT](codec: Codec[ResultT], stored: Any) -> ResultT:
     """Decode a stored value with its keys sorted.
 
     PostgreSQL's `jsonb` reorders keys, and a step must see the same value before and after a takeover.
@@ -75,14 +72,14 @@ class PendingStep:
     details: Mapping[str, str]
 
 
-class SagaStep(Generic[ResultT]):
+class SagaStep[ResultT]:
     """A declared step of a saga. Use it as a key to get the step's result: `run[step]`.
 
     Attributes:
         name: The step's name in the saga log, in traces and in the admin API.
     """
 
-    def __init__(self, step: "Step") -> None:
+    def __init__(self, step: Step) -> None:
         self.name = step.name
         self._step = step
 
@@ -122,7 +119,7 @@ class StepResults:
             return False
         return True
 
-    def __getitem__(self, step: SagaStep[ResultT]) -> ResultT:
+    def __getitem__[ResultT](self, step: SagaStep[ResultT]) -> ResultT:
         """Return a step's result. Raises `LookupError` if the step has not completed, or was skipped."""
         try:
             return step._read_result(self._results_for(step), self._mode)
@@ -132,7 +129,7 @@ class StepResults:
                 f"step {step.name} has no result: {reasons}; `get` returns None instead"
             ) from None
 
-    def get(self, step: SagaStep[ResultT]) -> ResultT | None:
+    def get[ResultT](self, step: SagaStep[ResultT]) -> ResultT | None:
         """Return a step's result, or None if it has none, for example because its condition was false."""
         try:
             return step._read_result(self._results_for(step), self._mode)
@@ -156,7 +153,7 @@ class StepResults:
         return self._results
 
 
-class SagaRun(StepResults, Generic[InputT]):
+class SagaRun[InputT](StepResults):
     """One execution of a saga, as its steps see it. It has the same values after a crash.
 
     `run[step]` is the typed result of an earlier step. For a step that may be skipped, use `run.get(step)` or
@@ -204,7 +201,7 @@ class SagaRun(StepResults, Generic[InputT]):
         return self._failure
 
 
-def fresh_run(run: SagaRun[InputT]) -> SagaRun[InputT]:
+def fresh_run[InputT](run: SagaRun[InputT]) -> SagaRun[InputT]:
     """Return a run for one call of an application's function. It decodes its own input, which the call may change."""
     return SagaRun(
         run._input_codec,

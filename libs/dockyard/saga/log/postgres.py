@@ -444,7 +444,7 @@ def _decode_instance(row: Any) -> SagaInstance:
 def saga_purge(database: Database, retention_days: float, clock: Clock) -> PurgeSteps:
     """Create the job that deletes ended sagas after the retention period, one id prefix after another."""
 
-    async def steps() -> AsyncGenerator[int, None]:
+    async def steps() -> AsyncGenerator[int]:
         after = ""
         while True:
             async with database.read() as connection:

@@ -413,7 +413,7 @@ class StepInvoker:
             async with timeout:
                 result = await self._participants[participant].execute(activity, attempt)
             return to_storable(result)
-        except (DockyardError, LogConflictError):
+        except DockyardError, LogConflictError:
             raise
         except Exception as error:
             if isinstance(error, TimeoutError) and timeout.expired():

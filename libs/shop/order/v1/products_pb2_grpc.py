@@ -5,7 +5,7 @@ import warnings
 
 from shop.order.v1 import products_pb2 as shop_dot_order_dot_v1_dot_products__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

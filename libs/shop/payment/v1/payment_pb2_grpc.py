@@ -5,7 +5,7 @@ import warnings
 
 from shop.payment.v1 import payment_pb2 as shop_dot_payment_dot_v1_dot_payment__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

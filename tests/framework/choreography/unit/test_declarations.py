@@ -94,7 +94,7 @@ def test_wrong_reactions_are_refused_with_the_correct_table(reactions: Any) -> N
 
 def test_another_type_with_the_name_of_an_event_is_refused() -> None:
     namesake = make_dataclass("Booked", ["price"])
-    reactions = SEAT_REACTIONS | {"RoomCompleted": [namesake, "BookSeatRejected"]}
+    reactions: Any = SEAT_REACTIONS | {"RoomCompleted": [namesake, "BookSeatRejected"]}
 
     with pytest.raises(ValueError, match="Booked'> is not an event of the choreography booking"):
         Service("flights").join(BOOKING, SEAT, reactions=reactions)

@@ -16,7 +16,7 @@ from tests.support.fakes.manual_clock import ManualClock
 
 
 @asynccontextmanager
-async def kept_alive(membership: ClusterMembership) -> AsyncIterator["asyncio.Future[str]"]:
+async def kept_alive(membership: ClusterMembership) -> AsyncIterator[asyncio.Future[str]]:
     """Make a replica join the cluster and keep renewing its membership lease during a `with` block.
 
     Yields a future that receives the error code if the lease is lost.

@@ -20,7 +20,7 @@ class FakeExpiredRecordStore:
         self.records = 0
         self.is_unavailable = False
 
-    async def steps(self) -> AsyncGenerator[int, None]:
+    async def steps(self) -> AsyncGenerator[int]:
         if self.is_unavailable:
             raise UnavailableError("the store is unavailable")
         while self.records:

@@ -25,7 +25,7 @@ class Shape:
 
     workers: int
     capacity: float
-    work_seconds: Callable[["SimulatedService"], float]
+    work_seconds: Callable[[SimulatedService], float]
     patience_seconds: float = 5
     timeout_seconds: float | None = None
 

@@ -5,7 +5,6 @@ import math
 import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 import httpx
 from aiohttp import web
@@ -17,7 +16,6 @@ URL = "http://192.0.2.1"
 LATENCY_SECONDS = 0.02
 HANG_SECONDS = 3600
 
-T = TypeVar("T")
 OpenClient = Callable[[], httpx.AsyncClient]
 
 
@@ -46,7 +44,7 @@ class Healthy:
     async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
         return await _echo(request)
 
-    def serve(
+    def serve[T](
         self, open_client: OpenClient, traffic: Callable[[httpx.AsyncClient], Awaitable[T]]
     ) -> T:
         """Run `traffic` with a new client of this API, and return its result."""

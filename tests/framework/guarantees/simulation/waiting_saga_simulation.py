@@ -57,7 +57,7 @@ CHECK = RemoteActivity(Action("shop", "check", request=Item), "check")
 class DecidingParticipant(FakeParticipant):
     """A participant whose action `charge` is pending until `finish`, and whose pivot competes with `abort`."""
 
-    def __init__(self, simulation: "WaitingSagaSimulation", network: SimulatedNetwork) -> None:
+    def __init__(self, simulation: WaitingSagaSimulation, network: SimulatedNetwork) -> None:
         super().__init__(network, simulation.rejected_steps)
         self._simulation = simulation
         self.pending_until: dict[str, float] = {}
@@ -92,7 +92,7 @@ class FaultyWaits:
     """A replica's access to the rows of the waits. A slow response leaves time for an event before the suspension."""
 
     def __init__(
-        self, simulation: "WaitingSagaSimulation", connection: FaultySagaLogConnection
+        self, simulation: WaitingSagaSimulation, connection: FaultySagaLogConnection
     ) -> None:
         self._simulation = simulation
         self._connection = connection

@@ -46,7 +46,7 @@ class Struct(msgspec.Struct):
 
 class Route(BaseModel):
     stops: frozenset[str]
-    detour: "Route | None" = None
+    detour: Route | None = None
 
 
 DAY = date(2026, 1, 31)

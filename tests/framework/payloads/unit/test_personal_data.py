@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, make_dataclass
 from datetime import timedelta
-from typing import Annotated, Any, Generic, NamedTuple, NewType, Optional, TypeVar
+from typing import Annotated, Any, Generic, NamedTuple, NewType, Optional, TypeAliasType, TypeVar
 from uuid import UUID
 
 import msgspec
@@ -19,7 +19,7 @@ from pydantic import (
     model_validator,
 )
 from pydantic.alias_generators import to_camel
-from typing_extensions import TypeAliasType, TypedDict
+from typing_extensions import TypedDict
 
 from dockyard import (
     Action,
@@ -82,12 +82,12 @@ def test_values_are_found_at_any_depth_with_their_subjects() -> None:
 
 
 class Early(BaseModel):
-    later: "list[Later]"
+    later: "list[Later]"  # noqa: UP037
 
 
 class Later(BaseModel):
     person_id: str
-    address: "Annotated[Latest | None, Personal(subject='person_id')]"
+    address: Annotated[Latest | None, Personal(subject="person_id")]
 
 
 EARLY_CODEC = Codec(Early)
@@ -140,14 +140,14 @@ class Listed(msgspec.Struct, array_like=True):
 
 class Tree(BaseModel):
     person: Person
-    children: list["Tree"]
+    children: list[Tree]
 
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Page(Generic[T]):
+class Page(Generic[T]):  # noqa: UP046  (the older syntax must work too)
     items: list[T]
 
 
@@ -256,7 +256,7 @@ class Joined(BaseModel):
     name: Name
 
     @model_validator(mode="after")
-    def require_name(self) -> "Joined":
+    def require_name(self) -> Joined:
         assert self.name or self.person_id != "strict"
         return self
 

@@ -42,9 +42,7 @@ class FlakyWorker:
 
 
 @asynccontextmanager
-async def supervised(
-    worker: FlakyWorker, clock: ManualClock
-) -> AsyncIterator["asyncio.Task[None]"]:
+async def supervised(worker: FlakyWorker, clock: ManualClock) -> AsyncIterator[asyncio.Task[None]]:
     async with asyncio.TaskGroup() as group:
         task = group.create_task(
             SupervisedTask("flaky-worker", worker.run, clock, policy=POLICY).run()

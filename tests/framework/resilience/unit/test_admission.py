@@ -44,7 +44,7 @@ class AdmissionControllerHarness(ClientTaskGroup):
         for key in range(INITIAL_LIMIT):
             await self.controller.acquire(key)
 
-    async def arrive(self, *keys: str) -> list["asyncio.Task[None]"]:
+    async def arrive(self, *keys: str) -> list[asyncio.Task[None]]:
         requests = [self.spawn(self._request(key)) for key in keys]
         await self.run_until_idle()
         return requests

@@ -356,7 +356,7 @@ async def stream_charges() -> AsyncIterator[str]:
     yield "charged"
 
 
-@pytest.mark.parametrize("function", [lambda: None, lambda: (yield), stream_charges])
+@pytest.mark.parametrize("function", [lambda: None, lambda: (yield None), stream_charges])
 def test_the_decorator_refuses_synchronous_functions_and_generators(
     breaker: CircuitBreaker, function: Any
 ) -> None:

@@ -153,7 +153,7 @@ class SagaModelChecker:
         self._apply = lru_cache(maxsize=None)(self._apply_uncached)
         self._next_instructions = lru_cache(maxsize=None)(self._next_instructions_uncached)
 
-    def run(self) -> "SagaModelChecker":
+    def run(self) -> SagaModelChecker:
         started = self._apply(self._intern(SagaState()), Started())
         root = ModelCheckerNode(
             started,

@@ -44,7 +44,7 @@ class SimulatedReplica:
     scheduler: SagaScheduler
     membership: ClusterMembership
     process: FreezableProcessClock
-    task: "asyncio.Task[None]"
+    task: asyncio.Task[None]
     ended: list[str] = field(default_factory=list)
 
 

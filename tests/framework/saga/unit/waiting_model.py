@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from datetime import UTC, datetime, timedelta
 from functools import cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -64,8 +64,6 @@ from dockyard.saga.state_machine import (
 )
 from dockyard.saga.steps.waits import SignalOutcome
 from tests.support.fakes.saga_waits import SIGNAL, TIMEOUT, WaitRow
-
-T = TypeVar("T")
 
 # The model's time is in days since this date.
 EPOCH, DAY = datetime(2030, 1, 1, tzinfo=UTC), timedelta(days=1)
@@ -639,5 +637,5 @@ def _with_record(node: Node, slot: int, record: Effect | WaitRow) -> Node:
     return node._replace(records=(*node.records[:slot], record, *node.records[slot + 1 :]))
 
 
-def _without(items: tuple[T, ...], index: int) -> tuple[T, ...]:
+def _without[T](items: tuple[T, ...], index: int) -> tuple[T, ...]:
     return items[:index] + items[index + 1 :]

@@ -55,7 +55,7 @@ class Shelf(Base):
     __tablename__ = "shelves"
     id: Mapped[int] = mapped_column(primary_key=True)
     label: Mapped[str] = mapped_column(default="old")
-    books: Mapped[list["Book"]] = relationship(cascade="all, delete-orphan", lazy="selectin")
+    books: Mapped[list[Book]] = relationship(cascade="all, delete-orphan", lazy="selectin")
 
 
 class Book(Base):

@@ -105,7 +105,7 @@ def _http_requests(platform: LocalPlatform, client: httpx.AsyncClient) -> Mappin
     async def request_with_retry(method: str, url: str, **request: object) -> httpx.Response:
         try:
             return await client.request(method, url, **request)  # type: ignore[arg-type]  # passed through to httpx
-        except (httpx.RemoteProtocolError, httpx.ReadError):
+        except httpx.RemoteProtocolError, httpx.ReadError:
             return await client.request(method, url, **request)  # type: ignore[arg-type]  # passed through to httpx
 
     def make_reader(service: str, path: str) -> SendRequest:

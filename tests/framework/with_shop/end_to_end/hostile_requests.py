@@ -116,7 +116,7 @@ class RawRequest:
             )
             return connection.getresponse().status
 
-    def with_hostile_values(self) -> Iterator["RawRequest"]:
+    def with_hostile_values(self) -> Iterator[RawRequest]:
         for part in ("parameters", "query", "form"):
             for name in getattr(self, part):
                 changes: list[Any] = [{part: {**getattr(self, part), name: text}} for text in TEXTS]
@@ -128,7 +128,7 @@ class RawRequest:
                     for text in JSON_TEXTS
                 )
 
-    def with_hostile_headers(self, *others: str) -> Iterator["RawRequest"]:
+    def with_hostile_headers(self, *others: str) -> Iterator[RawRequest]:
         for name in dict.fromkeys([*HEADERS, *self.headers, *others]):
             valid = self.headers.get(name, "")
             suffixed = (
@@ -143,7 +143,7 @@ class RawRequest:
             if "Upgrade" not in headers or self.method == "GET":
                 yield replace(self, headers={**self.headers, **headers})
 
-    def with_hostile_bodies(self) -> Iterator["RawRequest"]:
+    def with_hostile_bodies(self) -> Iterator[RawRequest]:
         for media_type in MEDIA_TYPES if self.method != "GET" else ():
             headers = {**self.headers, "Content-Type": media_type}
             yield from (replace(self, headers=headers, body=body) for body in BODIES)

@@ -158,7 +158,7 @@ def test_fuzzed_action_requests_never_cause_internal_errors(
 
 
 def _call_status(
-    call: "grpc.UnaryStreamMultiCallable[bytes, bytes]",
+    call: grpc.UnaryStreamMultiCallable[bytes, bytes],
     message: bytes,
     metadata: tuple[tuple[str, str], ...],
 ) -> str:

@@ -60,7 +60,7 @@ def read_documented_command() -> list[str]:
     return shlex.split(command)
 
 
-def run(command: Sequence[str], **variables: str) -> "subprocess.CompletedProcess[str]":
+def run(command: Sequence[str], **variables: str) -> subprocess.CompletedProcess[str]:
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
     return subprocess.run(
         command,

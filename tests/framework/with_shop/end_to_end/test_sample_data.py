@@ -244,9 +244,8 @@ def test_reformatted_json_is_the_same_request(
             continue
         arguments = example.arguments(url, generated_ids)
         first = client.request(**arguments)
-        repeat = client.request(
-            **arguments | {"content": json.dumps(example.body, indent=4, sort_keys=True)}
-        )
+        arguments["content"] = json.dumps(example.body, indent=4, sort_keys=True)
+        repeat = client.request(**arguments)
         assert first.is_success and repeat.is_success, (
             f"{example.operation_id}: {first.text} {repeat.text}"
         )

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 
@@ -26,7 +26,7 @@ from tests.support.running_service import RunningService, run_service
 from tests.support.temp_databases import DatabaseFactory
 from tests.support.tokens import sign_in
 
-Mode: TypeAlias = participant_pb2.ExecutionMode.ValueType
+type Mode = participant_pb2.ExecutionMode.ValueType
 
 # Selects the products whose reserved or sold count differs from the sum of their deductions.
 SELECT_STOCK_MISMATCHES = """

@@ -28,7 +28,7 @@ class PaymentApiClients:
 
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
-    stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
+    stub: payment_pb2_grpc.PaymentServiceAsyncStub
     channel: grpc.aio.Channel
     public_channel: grpc.aio.Channel
     database_url: str

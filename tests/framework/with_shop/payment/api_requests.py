@@ -54,7 +54,8 @@ async def execute_batch(
     payment: PaymentApiClients, *commands: participant_pb2.Command
 ) -> list[str]:
     """Send commands to payment's `ExecuteBatch` RPC, and summarise each result, such as "charged"."""
-    return list(map(_summarise_result, commands, await send_batch(payment.channel, *commands)))
+    results = await send_batch(payment.channel, *commands)
+    return list(map(_summarise_result, commands, results, strict=True))
 
 
 def _summarise_result(command: participant_pb2.Command, result: participant_pb2.Result) -> str:

@@ -27,7 +27,7 @@ async def stub_order_service(handler: Callable[[bytes], StubHttpResponse]) -> As
                 writer.write(
                     b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body)
                 )
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             writer.close()
             closed.set()
 

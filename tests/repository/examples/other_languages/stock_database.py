@@ -61,7 +61,7 @@ class StockDatabase:
         self.rows(END_CONNECTIONS)
 
     @contextmanager
-    def _connect(self) -> Iterator["asyncpg.Connection[asyncpg.Record]"]:
+    def _connect(self) -> Iterator[asyncpg.Connection[asyncpg.Record]]:
         connection = self._run(asyncpg.connect(self.url))
         try:
             yield connection

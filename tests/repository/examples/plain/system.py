@@ -26,7 +26,7 @@ SERVICE_NAMES = ("order", "inventory", "payment", "shipping", "provider")
 class Launcher:
     """The client of `launcher.py`."""
 
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
 
     def send(self, **request: object) -> int:
@@ -62,7 +62,7 @@ class Database:
         lines += [["NULL" if value is None else str(value) for value in row] for row in records]
         widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
         for line in lines:
-            print("   ", " | ".join(map(str.ljust, line, widths)).rstrip())
+            print("   ", " | ".join(map(str.ljust, line, widths, strict=True)).rstrip())
 
     async def close(self) -> None:
         if self._connection is not None:
@@ -82,7 +82,7 @@ class Process:
         kills: How often `kill_at_each_commit` has killed the process.
     """
 
-    def __init__(self, system: "System", name: str, target: str, port: int | None) -> None:
+    def __init__(self, system: System, name: str, target: str, port: int | None) -> None:
         self.name = name
         self.port = port
         self.database = system.databases[name]

@@ -162,7 +162,7 @@ class Market:
         self._action_numbers = count()
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator["Market"]:
+    async def running(self) -> AsyncIterator[Market]:
         async with run_coordinator(self.service, self.url, self.bank) as self.market:
             yield self
 

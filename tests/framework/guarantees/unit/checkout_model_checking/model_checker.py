@@ -7,15 +7,13 @@ from array import array
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 # A model with more states than this is assumed to be unbounded.
 MAX_STATES = 2_000_000
 
-N = TypeVar("N", bound=Hashable)
 
-
-class CheckableModel(Protocol[N]):
+class CheckableModel[N: Hashable](Protocol):
     """The interface of a state machine whose reachable states the model checker can explore."""
 
     def initial_state(self) -> N: ...
@@ -56,9 +54,9 @@ class _StateGraph:
 
     numbers: dict[Hashable, int] = field(default_factory=dict)
     nodes: list[Hashable] = field(default_factory=list)
-    parents: "array[int]" = field(default_factory=lambda: array("l"))
-    sources: "array[int]" = field(default_factory=lambda: array("l"))
-    targets: "array[int]" = field(default_factory=lambda: array("l"))
+    parents: array[int] = field(default_factory=lambda: array("l"))
+    sources: array[int] = field(default_factory=lambda: array("l"))
+    targets: array[int] = field(default_factory=lambda: array("l"))
 
     def add(self, node: Hashable, source: int) -> int:
         number = self.numbers.setdefault(node, len(self.nodes))
@@ -71,7 +69,7 @@ class _StateGraph:
         return number
 
 
-def explore(model: CheckableModel[N]) -> ModelCheckResult:
+def explore[N: Hashable](model: CheckableModel[N]) -> ModelCheckResult:
     """Visit every reachable state of a state machine, check its invariants, and return the state and outcome counts.
 
     Raises:
@@ -107,7 +105,7 @@ def explore(model: CheckableModel[N]) -> ModelCheckResult:
     return ModelCheckResult(len(graph.nodes), ends)
 
 
-def _check_termination(
+def _check_termination[N: Hashable](
     model: CheckableModel[N], graph: _StateGraph, leads_to_end: bytearray
 ) -> None:
     """Raise `InvariantViolationError` if a state that the model checker explored cannot reach any terminal state."""
@@ -124,7 +122,7 @@ def _check_termination(
         )
 
 
-def _format_counterexample(
+def _format_counterexample[N: Hashable](
     model: CheckableModel[N], graph: _StateGraph, index: int, problem: str
 ) -> str:
     """Format an invariant violation as text, with the model transitions that lead to it from the initial state."""

@@ -48,7 +48,7 @@ class OrderState(NamedTuple):
     def is_decided(self) -> bool:
         return self.status is not OrderStatus.PENDING
 
-    def after(self, change: Callable[[Order], object]) -> "OrderState":
+    def after(self, change: Callable[[Order], object]) -> OrderState:
         """Return the state after a method of the production aggregate."""
         order = deepcopy(NEW_ORDER)
         order.status, order.cancel_requested, order.abort_code, _, order.has_waited, is_asking = (

@@ -90,7 +90,7 @@ class ParticipantState(NamedTuple):
         row: BarrierRow | None = getattr(self, key.operation.value)
         return row
 
-    def with_row(self, key: BarrierKey, row: BarrierRow) -> "ParticipantState":
+    def with_row(self, key: BarrierKey, row: BarrierRow) -> ParticipantState:
         match key.operation:
             case Operation.DO:
                 return self._replace(do=row)

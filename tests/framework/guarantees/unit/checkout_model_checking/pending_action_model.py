@@ -112,7 +112,7 @@ class ActionState(NamedTuple):
     def is_idle(self) -> bool:
         return not self.attempts and not {self.do, self.undo} & UNFINISHED
 
-    def with_attempt(self, attempt: Attempt) -> "ActionState":
+    def with_attempt(self, attempt: Attempt) -> ActionState:
         """Add an attempt, unless it has ended. Replicas are interchangeable, so attempts are kept sorted."""
         return (
             self._replace(attempts=tuple(sorted((*self.attempts, attempt))))

@@ -49,10 +49,10 @@ class Node(NamedTuple):
     is_former_owner_calling: bool = False
     unlogged: log.AnyLogEntry | None = None
 
-    def with_entry(self, entry: log.AnyLogEntry) -> "Node":
+    def with_entry(self, entry: log.AnyLogEntry) -> Node:
         return self._replace(entries=(*self.entries, entry), unlogged=None, is_calling=False)
 
-    def charged(self) -> "Node":
+    def charged(self) -> Node:
         return self._replace(card=self.card or "charged")  # The bank recognises the key.
 
 

@@ -72,7 +72,7 @@ class CheckoutState(NamedTuple):
     events: frozenset[tuple[int, str]] = frozenset()
     deferred: frozenset[ModelRule] = frozenset()
 
-    def publish(self, event: str) -> "CheckoutState":
+    def publish(self, event: str) -> CheckoutState:
         return self._replace(events=self.events | _deliveries(event))
 
 
