@@ -48,8 +48,8 @@ KUBERNETES_VERSION := 1.34.3
 
 # Patroni, for `dockyard up --ha`. The CLI finds it in this directory.
 PATRONI := $(VENV)/servers/patroni/bin/patroni
-# Under root, Patroni runs as another user, which cannot use a Python in root's home directory.
-PATRONI_PYTHON ?= $(if $(filter 0,$(shell id -u)),$(firstword $(wildcard /usr/bin/python3) $(PYTHON)),$(PYTHON))
+# Under root, Patroni runs as another user, which cannot use a Python in root's home directory: select another one here.
+PATRONI_PYTHON ?= $(PYTHON)
 
 # The stamp file of Cassandra's jars, which come from Maven. The drills find them in this directory.
 CASSANDRA := $(VENV)/servers/cassandra/.installed
@@ -86,7 +86,7 @@ SOURCES := $(wildcard libs services lab examples proto docs/builder tests)
 SELECTION = $(filter tests tests/% ./tests% $(CURDIR)/% -k%,$(subst ',,$(subst ",,$(ARGS))))
 # The tests that `dockyard new service` writes.
 GENERATED_TESTS := $(wildcard tests/test_*.py)
-# Another Python or platform brings new warnings, which must not fail `make test`. CI passes `WARNINGS=` to fail on them.
+# Another release of Python or another platform brings new warnings, which must not fail `make test`. CI passes `WARNINGS=` to fail on them.
 WARNINGS := -W ignore
 # The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
@@ -186,7 +186,7 @@ install-cassandra: install-cassandra-driver $(CASSANDRA)
 install-cassandra-driver: $(CLI)
 	@$(INSTALL) --python $(VENV) -r requirements/runtime.txt
 
-# Also install a Kafka broker, for the tests of the bridge; needs Java 17 and Maven.
+# Also install a Kafka broker, for the tests of the bridge; needs Java 25 and Maven.
 .PHONY: install-kafka
 install-kafka: $(CLI) $(KAFKA)
 
@@ -386,11 +386,11 @@ $(PATRONI): requirements/patroni.txt $(UV)
 	@touch $@
 
 $(CASSANDRA) $(KAFKA): $(VENV)/servers/%/.installed: requirements/%.xml | $(UV)
-	@$(HAS_JAVA) || { echo "$* needs Java 17 and Maven (Debian: apt-get install openjdk-17-jre-headless maven)." >&2; exit 1; }
+	@$(HAS_JAVA) || { echo "$* needs Java and Maven on the PATH." >&2; exit 1; }
 	@echo "Installing $* into $(@D)." >&2
 	@rm -rf $(@D)
 	@mvn --quiet --batch-mode --strict-checksums --file $< -DincludeScope=runtime -DoutputDirectory="$(CURDIR)/$(@D)" \
-	  org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
+	  org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 	@touch $@
 
 $(ACTIONLINT): | $(UV)

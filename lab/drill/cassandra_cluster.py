@@ -26,6 +26,8 @@ from dockyard_cli.local.ports import free_port
 
 JARS = Path(sys.prefix) / "servers" / "cassandra"
 SCHEMA = Path(__file__).parents[2] / "services" / "cart" / "cassandra.cql"
+# Where Linux distributions install their versions of Java.
+JAVA_HOMES = Path("/usr/lib/jvm")
 STORAGE_PORT = 7000
 WAIT_TIMEOUT_SECONDS = 180.0
 POLL_SECONDS = 0.25
@@ -289,12 +291,22 @@ class CassandraCluster:
 
 def _java_command(configuration: Path) -> list[str]:
     """Return the command that runs a class of Cassandra, with the configuration files in a directory."""
-    return [shutil.which("java") or "java", *JAVA_OPTIONS, "-cp", f"{configuration}:{JARS}/*"]
+    return [find_java(), *JAVA_OPTIONS, "-cp", f"{configuration}:{JARS}/*"]
+
+
+def find_java() -> str:
+    """Return the path of Java 17, or an empty string. Cassandra 5 does not start on a newer version."""
+    default = Path(shutil.which("java") or "java").resolve().parent.parent
+    for home in (default, *sorted(JAVA_HOMES.glob("*"))):
+        release = home / "release"
+        if release.is_file() and 'JAVA_VERSION="17' in release.read_text():
+            return str(home / "bin" / "java")
+    return ""
 
 
 def check_installed() -> None:
     """Raise `HostEnvironmentError` unless this machine can run a cluster."""
-    if shutil.which("java") is None or not (JARS / ".installed").exists():
+    if not find_java() or not (JARS / ".installed").exists():
         raise HostEnvironmentError(
             "Cassandra is not installed: install Java 17 and Maven, and run `make install-cassandra` in Dockyard's"
             " repository"

@@ -56,7 +56,7 @@ RelayFactory = Callable[..., AbstractAsyncContextManager[RunningService]]
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
     if not (shutil.which("java") and (JARS / ".installed").exists()):
         pytest.skip(
-            "Kafka is not installed: run `make install-kafka`, which needs Java 17 and Maven"
+            "Kafka is not installed: run `make install-kafka`, which needs Java 25 and Maven"
         )
     broker = Broker(tmp_path_factory.mktemp("kafka"))
     try:

@@ -37,7 +37,11 @@ class Stage:
 
 
 DOCKER = Requirement("a Docker engine", "${DOCKER:-docker} info")
-JAVA = Requirement("Java 17 and Maven", "command -v java && command -v mvn")
+JAVA = Requirement("Java 25 and Maven", "command -v java && command -v mvn")
+CASSANDRA_JAVA = Requirement(
+    "Java 17 and Maven",
+    "command -v mvn && .venv/bin/python -c 'from lab.drill.cassandra_cluster import find_java; assert find_java()'",
+)
 CURL = Requirement("curl", "command -v curl")
 NPM = Requirement("npm", "command -v npm")
 MICROMAMBA = Requirement("micromamba", "command -v micromamba")
@@ -276,7 +280,7 @@ SLOW_STAGES = (
         "cassandra",
         "The store for carts on three Cassandra nodes",
         f"make install-cassandra && {PYTEST} tests/framework/with_shop/cart/cassandra_checks.py",
-        (JAVA,),
+        (CASSANDRA_JAVA,),
     ),
     Stage(
         "kafka",

@@ -7,6 +7,7 @@ import os
 import pwd
 import re
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -37,7 +38,7 @@ TIMEOUT_SECONDS = 1800
 
 
 class Stranger:
-    """An unprivileged user with only the newest Python, and a fresh clone in a path with a space."""
+    """An unprivileged user with only Python, and a fresh clone in a path with a space."""
 
     def __init__(self, home: Path) -> None:
         self._clone = home / "my projects" / "dockyard"
@@ -48,14 +49,7 @@ class Stranger:
         )
         _link_programs(home / "bin")
         self._account = _give_to_unprivileged_user(home)
-        python = home / "python"
-        subprocess.run(
-            ["make", "newest-python", f"NEWEST_PYTHON_DIR={python}"],
-            cwd=ROOT,
-            umask=0o022,
-            check=True,
-        )
-        (home / "bin/python3").symlink_to((python / "bin/python3").resolve())
+        (home / "bin/python3").symlink_to(Path(sys.executable).resolve())
         self._environ = {
             name: value for name, value in os.environ.items() if INHERITED_VARIABLES.fullmatch(name)
         }

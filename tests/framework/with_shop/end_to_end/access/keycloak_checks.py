@@ -154,7 +154,7 @@ class Keycloak:
 @pytest.fixture
 def keycloak(tmp_path: Path) -> Iterator[Keycloak]:
     if not (shutil.which("java") and shutil.which("mvn")):
-        pytest.skip("Java is not installed: Keycloak needs Java 17 or newer and Maven")
+        pytest.skip("Java is not installed: Keycloak needs Java 25 and Maven")
     keycloak = Keycloak(install(tmp_path))
     with keycloak.running:
         keycloak.start()
