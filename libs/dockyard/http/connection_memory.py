@@ -25,6 +25,8 @@ CONNECTION_OVERHEAD_BYTES = 8 * 1024
 MAX_PIPELINED_BYTES = 64 * 1024
 # The kernel would otherwise keep megabytes for a client that does not read, and charge them to the container.
 MAX_UNSENT_KERNEL_BYTES = 16 * 1024
+# A Python that was built on an old Linux lacks the constant, although the kernel has the option.
+TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 # One connection counts as at most this share of the budget, so that a large upload or download can finish.
 MAX_CONNECTION_SHARE = 1 / 4
 # Connections are closed until this share of the budget is free, so that they are not sorted for every read.
@@ -184,11 +186,9 @@ class MeteredConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Limit the kernel's send buffer, and start counting the connection."""
         self._transport = cast("asyncio.Transport", transport)
-        with suppress(AttributeError, OSError):  # Not every system has this option.
+        with suppress(OSError):  # Not every system has this option.
             connection = transport.get_extra_info("socket")
-            connection.setsockopt(
-                socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, MAX_UNSENT_KERNEL_BYTES
-            )
+            connection.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, MAX_UNSENT_KERNEL_BYTES)
 
         self._uvicorn.connection_made(transport)
         self._report()
