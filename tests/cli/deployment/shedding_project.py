@@ -67,6 +67,8 @@ SHEDDING_REQUESTS = (
     ("PUT", "localhost", f"/v1.0/pairs/{UUID}/{UUID}"),
     ("PUT", "localhost", "/v1.0/caf%C3%A9/a/b"),
     ("POST", "localhost", "/tenants/ada/jobs"),
+    # The dependencies of an application apply to its documentation too.
+    ("GET", "localhost", "/tenants/ada/docs"),
     ("DELETE", "localhost", "/protected/anything"),
     ("POST", "ada.example:8201", "/jobs"),
 )
@@ -79,7 +81,8 @@ OTHER_REQUESTS = (
     ("POST", "localhost", "/orders/special"),
     ("GET", "localhost", "/v1.0/numbers/seven"),
     ("GET", "localhost", "/v1x0/numbers/7"),
-    ("GET", "localhost", "/tenants/ada/docs"),
+    ("GET", "localhost", "/tenants/ada/unknown"),
+    ("GET", "localhost", "/plain/docs"),
     ("POST", "localhost", "/plain/unreachable"),
     ("POST", "localhost", "/jobs"),
 )

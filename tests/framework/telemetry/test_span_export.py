@@ -107,7 +107,7 @@ def test_spans_are_exported_over_http_with_the_configured_headers(export: SpanEx
     [
         ("OTEL_EXPORTER_OTLP_PROTOCOL", "udp"),
         ("OTEL_TRACES_EXPORTER", "fax"),
-        ("OTEL_EXPORTER_OTLP_TIMEOUT", "soon"),
+        ("OTEL_BSP_MAX_QUEUE_SIZE", "-1"),
     ],
 )
 def test_an_unsupported_value_is_an_error_that_names_the_variable(

@@ -26,7 +26,7 @@ def list_framework_options() -> Iterator[str]:
     for line in (ROOT / "libs/public-api.txt").read_text(encoding="utf-8").splitlines():
         if found := re.match(r"class [\w.]+\.(\w+)", line):
             class_name = found[1]
-        elif found := re.search(r"def [\w.]*?(\w+)\(", line):
+        elif found := re.search(r"def [\w.]*?(\w+)[\[(]", line):
             name = class_name if found[1] == "__init__" else found[1]
             yield from (
                 f"{name}({parameter}=)" for parameter in re.findall(r"(\w+): [^:=]+ = ", line)
