@@ -2,6 +2,7 @@
 
 PYTHON ?= python3
 PYTHON_VERSION := $(shell cat .python-version)
+IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info < (3, 15))'
 VENV := .venv
 BIN := $(VENV)/bin
 # .venv is installed in three stages: uv, then the services and the CLI, then the development tools. Each stage touches
@@ -331,7 +332,7 @@ minimum-environment: $(UV)
 # Installation.
 
 $(UV): $(PROJECT_PINS)/uv.txt
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || { \
+	@$(PYTHON) $(IS_SUPPORTED) 2>/dev/null || { \
 	  echo "Dockyard needs Python 3.15 or newer: install it, or select it with make PYTHON=/path/to/python3." >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	  echo "This Python has no venv module: install it (Debian: apt-get install python3-venv)." >&2; exit 1; }
@@ -339,7 +340,8 @@ $(UV): $(PROJECT_PINS)/uv.txt
 	  echo "Some dependencies have no wheels for an Intel Mac: use Docker Compose or the dev container." \
 	    "On Apple silicon, select an arm64 Python with make PYTHON=/path/to/python3." >&2; exit 1; }
 	@echo "Installing uv into $(VENV)." >&2
-	@$(IS_HERE) && $(BIN)/python -m pip --version >/dev/null 2>&1 || $(PYTHON) -m venv --clear $(VENV)
+	@$(IS_HERE) && $(BIN)/python -m pip --version >/dev/null 2>&1 && $(BIN)/python $(IS_SUPPORTED) || \
+	  $(PYTHON) -m venv --clear $(VENV)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r $<
 	@touch $@
 

@@ -17,7 +17,7 @@ from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import leave_polling
 
 # Writes all items that were deferred to it with as few statements as possible. It may defer items to other writers.
-type Writer[T] = Callable[["UnitOfWork", list[T]], Awaitable[None]]
+type Writer[T] = Callable[[UnitOfWork, list[T]], Awaitable[None]]
 
 TRANSACTION_ENDED = (
     "this transaction has ended: use `tx` only inside its handler or `async with` block"
