@@ -94,8 +94,12 @@ for _service in SHOP.services.values():
     os.environ.update(_service.to_environ({"rate_limit_per_10s": 100_000}))
 
 # By default Hypothesis fails an example that takes over 200 ms, and a test whose data is slow to generate.
+# Without `parent`, a CI server would inherit Hypothesis's profile `ci`, which ignores the seed of the run.
 hypothesis.settings.register_profile(
-    "untimed", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
+    "untimed",
+    parent=hypothesis.settings.get_profile("default"),
+    deadline=None,
+    suppress_health_check=[hypothesis.HealthCheck.too_slow],
 )
 hypothesis.settings.load_profile("untimed")
 
