@@ -511,11 +511,17 @@ async def test_commands_that_load_or_create_one_aggregate_all_succeed(
     url: str, group_commit: bool
 ) -> None:
     service = Service("notes")
+    misses = count(1)
+    two_have_missed = asyncio.Event()
 
     async def write(tx: Transaction, note: Note) -> None:
         try:
             notebook = await tx.load(Notebook, "shared")
         except NotFoundError:
+            # Otherwise the first command could commit before a second one looks, and none would conflict.
+            if next(misses) == 2:
+                two_have_missed.set()
+            await two_have_missed.wait()
             tx.add(notebook := Notebook("shared"))
         notebook.record(note)
 
