@@ -24,9 +24,8 @@ async def until(
     """
     async with asyncio.timeout(timeout_seconds) as timeout:
         while not await condition():
-            if (
-                timeout.expired()
-            ):  # `asyncio.wait_for`, which libraries use, can swallow a cancellation.
+            # A client library that the condition uses can swallow the cancellation.
+            if timeout.expired():
                 raise TimeoutError
             await asyncio.sleep(interval_seconds)
 

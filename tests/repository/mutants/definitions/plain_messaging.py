@@ -104,10 +104,10 @@ MUTANTS = (
         (f"{OUTBOX_TESTS}::test_a_handler_that_hangs_is_rolled_back",),
     ),
     Mutant(
-        "plain: the Redis client swallows the consumer's cancellation",
+        "plain: the consumer retries after its cancellation",
         OUTBOX,
-        ", socket_timeout=None",
-        "",
+        "    except Exception:\n",
+        "    except BaseException:\n",
         (f"{OUTBOX_TESTS}::test_the_consumer_stops_whenever_it_is_cancelled",),
     ),
     Mutant(
