@@ -134,14 +134,28 @@ class GroupSession(HandlerSession):
         super().flush(objects)
 
     def get(self, *args: Any, **kwargs: Any) -> Any:
-        """Return an object by its primary key, and record it."""
+        """Return an object by its primary key, and record it.
+
+        The group may have loaded the object for another invocation. That saves the query, but must not skip the
+        query's autoflush, on which the handler may rely, for example for the generated key of a new object.
+        """
         had_queried = self._use is not None and self._use.has_queried
         instance = super().get(*args, **kwargs)
 
         if self._use is not None and instance is not None:
             self._use.has_queried = had_queried  # Its query has returned only this object.
+            if self._has_skipped_autoflush(self._use, instance):
+                self.flush()
             self.note_read(instance)
         return instance
+
+    def _has_skipped_autoflush(self, use: SessionUse, instance: object) -> bool:
+        """Return whether a session of its own may have flushed the invocation's changes to query this object."""
+        if not self.autoflush or self.is_flushing or not self.has_unflushed_changes:
+            return False
+
+        is_changed = attributes.instance_state(instance).modified
+        return not is_changed and all(known is not instance for known in use.objects)
 
     def merge(self, *args: Any, **kwargs: Any) -> Any:
         """Copy an object's values into the session, and record the session's object."""

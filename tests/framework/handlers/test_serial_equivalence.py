@@ -126,9 +126,9 @@ async def interpret(tx: Transaction, program: Program) -> Seen:
     values: list[int | None] = []
     for operation, key in program.steps:
         if operation in EXPRESSIONS:
-            if (
-                operation == "subquery" and values
-            ):  # SQLAlchemy does not order it among the handler's own changes.
+            # SQLAlchemy does not order a subquery among the handler's unflushed changes, and an expression replaces
+            # such a change. Whether an earlier `get` has flushed it depends on which objects were still loaded.
+            if values:
                 await tx.session.flush()
             if row := await tx.session.get(Counter, key):
                 row.n = cast(Any, EXPRESSIONS[operation])

@@ -412,6 +412,57 @@ async def test_a_cached_object_of_an_ended_session_loses_no_change(
     await assert_group_changes_nothing(make_database, work, [])
 
 
+@dataclass(frozen=True)
+class ShowRequest:
+    prefetches_show: bool
+
+
+async def use_a_generated_id(session: AsyncSession) -> bool:
+    session.add(review := Review())
+    await session.get_one(Show, 1)
+    return review.id is not None
+
+
+async def add_to_a_changed_column(session: AsyncSession) -> bool:
+    actor = await session.get_one(Actor, 1)
+    before = actor.fee
+    actor.fee += 1
+    await session.get_one(Show, 1)
+
+    actor.fee = Actor.fee + 1
+    await session.flush()
+    await session.refresh(actor)
+    return actor.fee == before + 2
+
+
+@pytest.mark.parametrize("work", [use_a_generated_id, add_to_a_changed_column])
+@pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
+async def test_get_flushes_although_another_invocation_has_prefetched_the_row(
+    make_database: DatabaseFactory,
+    work: Callable[[AsyncSession], Awaitable[bool]],
+    group_commit: bool,
+) -> None:
+    service = Service("theatre")
+
+    @service.command(group_commit=group_commit)
+    async def run(tx: Transaction, request: ShowRequest) -> None:
+        if not request.prefetches_show:
+            has_flushed.append(await work(tx.session))
+
+    @run.prefetch
+    async def load_show(tx: Transaction, requests: Sequence[ShowRequest]) -> Sequence[Show]:
+        is_needed = any(request.prefetches_show for request in requests)
+        return [await tx.session.get_one(Show, 1)] if is_needed else []
+
+    has_flushed: list[bool] = []
+    url = await make_database("theatre", seed_sql=SEED_SQL)
+
+    async with run_service(service, url):
+        await together(run(ShowRequest(True), key=None), run(ShowRequest(False), key=None))
+
+    assert has_flushed == [True]
+
+
 def raise_price(session: Session, *_: object) -> None:
     for show in session.dirty:
         show.price += 1

@@ -336,6 +336,13 @@ MUTANTS = (
         ),
     ),
     Mutant(
+        "a group skips the autoflush of a query that it saves",
+        "libs/dockyard/db/group_session.py",
+        "if self._has_skipped_autoflush(self._use, instance):",
+        "if False:",
+        (f"{SHARED_OBJECTS}::test_get_flushes_although_another_invocation_has_prefetched_the_row",),
+    ),
+    Mutant(
         "a group shares a value that PostgreSQL has rounded",
         "libs/dockyard/db/group_session.py",
         "not _equals_its_row(instance)",
