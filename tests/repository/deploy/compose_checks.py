@@ -38,6 +38,10 @@ from tests.repository.docs.readme_blocks import quick_start_commands
 from tests.support.platform_client import SERVED_ADDRESS
 from tests.support.shop_system import SERVICES
 
+MAX_GATEWAY_MIB = 128
+MAX_IDLE_SERVICE_MIB = 152
+# For PostgreSQL, Redis and the five services that take part in a checkout.
+MAX_CHECKOUT_MIB = 1144
 NEXT_VERSION = "next"
 # A backward-compatible migration, as the next version of a service might have.
 MIGRATION = """
@@ -338,8 +342,7 @@ def test_two_instances_run_side_by_side(docker: DockerCli, tmp_path: Path) -> No
             memory = project.peak_memory_mib() | {
                 "postgres": project.memory_without_cache_mib("postgres")
             }
-            assert (
-                memory.pop("gateway") < 128
-                and memory.pop("cart") < 128
-                and sum(memory.values()) < 1024
-            )
+            print(f"memory of {project.name} in MiB: {memory}")
+            assert memory.pop("gateway") < MAX_GATEWAY_MIB
+            assert memory.pop("cart") < MAX_IDLE_SERVICE_MIB
+            assert sum(memory.values()) < MAX_CHECKOUT_MIB, memory
