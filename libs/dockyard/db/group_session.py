@@ -13,9 +13,10 @@ what it would see in a session of its own. So the session records what an invoca
 | was refused after it had got objects                       | the next one gets a new session |
 | was refused after it had written                           | the group is rolled back        |
 | has asked for loaded objects after its own raw SQL         | the group is rolled back        |
+| has got a loaded object that its query might have hidden   | the group is rolled back        |
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from functools import cache
@@ -61,18 +62,20 @@ class SessionUse:
 
     Attributes:
         objects: The objects that it has got by their keys, or has written.
-        has_queried: True if it has run an ORM statement, which may have returned any loaded object.
+        query_count: How many ORM statements it has run that may have returned any loaded object.
         has_flushed: True if it has written an object.
         is_outdated: True if its raw SQL may have changed the rows of loaded objects.
         has_read_outdated: True if it has then asked for objects. Alone, it might have got their new values.
+        has_skipped_filter: True if `get` has returned a loaded object that a filter of its query might have hidden.
         is_refused: True if it has raised a refusal. It may have left a task behind that still has its objects.
     """
 
     objects: list[object] = field(default_factory=list)
-    has_queried: bool = False
+    query_count: int = 0
     has_flushed: bool = False
     is_outdated: bool = False
     has_read_outdated: bool = False
+    has_skipped_filter: bool = False
     is_refused: bool = False
 
 
@@ -101,14 +104,14 @@ class GroupSession(HandlerSession):
         may_have_cascaded = any(
             attributes.instance_state(instance).was_deleted for instance in use.objects
         )
-        may_be_in_use = use.is_refused and (use.has_queried or use.objects)
+        may_be_in_use = use.is_refused and (use.query_count or use.objects)
         if is_customised or may_have_cascaded or may_be_in_use or not all(map(_is_plain, models)):
             return False
 
         self.first_reads.clear()
         self._hand_over_epoch = self.epoch
 
-        touched = loaded if use.has_queried else use.objects
+        touched = loaded if use.query_count else use.objects
         for instance in touched:
             if instance in self and not _equals_its_row(instance):
                 self.expunge(instance)
@@ -134,28 +137,41 @@ class GroupSession(HandlerSession):
         super().flush(objects)
 
     def get(self, *args: Any, **kwargs: Any) -> Any:
-        """Return an object by its primary key, and record it.
+        """Flush, return an object by its primary key, and record it.
 
-        The group may have loaded the object for another invocation. That saves the query, but must not skip the
-        query's autoflush, on which the handler may rely, for example for the generated key of a new object.
+        The group may have loaded the object for another invocation. That saves the query, but the handler may rely on
+        the query's autoflush, for example for the generated key of a new object. Whether a session of its own would
+        have sent the query is unknown here, so every call flushes.
         """
-        had_queried = self._use is not None and self._use.has_queried
-        instance = super().get(*args, **kwargs)
+        use = self._use
+        if use is None:
+            return super().get(*args, **kwargs)
 
-        if self._use is not None and instance is not None:
-            self._use.has_queried = had_queried  # Its query has returned only this object.
-            if self._has_skipped_autoflush(self._use, instance):
-                self.flush()
-            self.note_read(instance)
+        execution_options = kwargs.get("execution_options") or {}
+        allows_autoflush = self.autoflush and execution_options.get("autoflush", True)
+        if allows_autoflush and not self.is_flushing and self.has_unflushed_changes:
+            self.flush()
+
+        earlier_queries = use.query_count
+        instance = super().get(*args, **kwargs)
+        if instance is None:
+            return None
+
+        has_skipped_query = use.query_count == earlier_queries
+        use.query_count = earlier_queries  # Its query has returned only this object.
+
+        if has_skipped_query and self._may_filter(kwargs):
+            is_first_read = all(known is not instance for known in use.objects)
+            use.has_skipped_filter |= is_first_read
+
+        self.note_read(instance)
         return instance
 
-    def _has_skipped_autoflush(self, use: SessionUse, instance: object) -> bool:
-        """Return whether a session of its own may have flushed the invocation's changes to query this object."""
-        if not self.autoflush or self.is_flushing or not self.has_unflushed_changes:
-            return False
-
-        is_changed = attributes.instance_state(instance).modified
-        return not is_changed and all(known is not instance for known in use.objects)
+    def _may_filter(self, get_arguments: Mapping[str, Any]) -> bool:
+        """Return whether the query of a `get` may hide its row, as `with_loader_criteria` does for a tenant."""
+        has_options = get_arguments.get("options") or get_arguments.get("execution_options")
+        has_listeners = _count_listeners(self, ["do_orm_execute"]) > OWN_SESSION_LISTENERS
+        return bool(has_options) or has_listeners
 
     def merge(self, *args: Any, **kwargs: Any) -> Any:
         """Copy an object's values into the session, and record the session's object."""
@@ -163,12 +179,18 @@ class GroupSession(HandlerSession):
         self.note_read(instance)
         return instance
 
+    def merge_all(self, *args: Any, **kwargs: Any) -> Sequence[Any]:
+        """Do the same as `merge` for several objects."""
+        instances = super().merge_all(*args, **kwargs)
+        self.note_read(*instances)
+        return instances
+
     def intercept(self, execution: ORMExecuteState, statement: Executable) -> Result[Any] | None:
         """Record a statement that may return objects: a query, or a write with RETURNING."""
         if self._use is not None and execution.is_orm_statement:
             returns_rows = not isinstance(statement, UpdateBase) or statement.exported_columns
             if returns_rows:
-                self._use.has_queried = True
+                self._use.query_count += 1
                 # `Connection` calls `note_read` when it sends a statement with this option.
                 execution.update_execution_options(**{RETURNS_OBJECTS: True})
 

@@ -185,6 +185,11 @@ class HandlerSession(Session):
         forbid_leftover_task()
         return super().merge(*args, **kwargs)
 
+    def merge_all(self, *args: Any, **kwargs: Any) -> Sequence[Any]:
+        """Do the same as `merge` for several objects."""
+        forbid_leftover_task()
+        return super().merge_all(*args, **kwargs)
+
     def require_open(self) -> None:
         """Raise `RuntimeError` once the transaction has ended, because nothing would store a change."""
         if self._guard.has_ended:

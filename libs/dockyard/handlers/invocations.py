@@ -151,6 +151,10 @@ class _InvocationSequence:
             raise GroupFailedError(
                 f"{invocation.name} has read its group's objects after its own SQL"
             )
+        if use.has_skipped_filter:
+            raise GroupFailedError(
+                f"{invocation.name} has got one of its group's objects without its query's options or listeners"
+            )
 
         await connection.flush()
         needs_reload = connection.raw_statement_count != statements or not session.hand_over(use)

@@ -80,6 +80,12 @@ async def merge_a_row(tx: Transaction, race: Race) -> None:
     await tx.session.merge(Hotel(name="beta", free=0))
 
 
+async def merge_rows(tx: Transaction, race: Race) -> None:
+    await race.pause()
+    with tx.session.no_autoflush:
+        await tx.session.merge_all([Hotel(name="beta", free=0)])
+
+
 async def finish_a_query(tx: Transaction, race: Race) -> None:
     race.is_paused.set()
     for hotel in await tx.session.scalars(select(Hotel)):
@@ -125,6 +131,7 @@ async def record_an_event(tx: Transaction, race: Race) -> None:
         change_its_row,
         change_a_row_of_the_group,
         merge_a_row,
+        merge_rows,
         finish_a_query,
         finish_the_second_of_two_reads,
         send_sql,

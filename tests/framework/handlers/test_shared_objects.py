@@ -1,5 +1,6 @@
 """Tests that a handler in a group sees a prefetched row as the database would return it, whatever earlier ones did."""
 
+import asyncio
 import enum
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -435,32 +436,89 @@ async def add_to_a_changed_column(session: AsyncSession) -> bool:
     return actor.fee == before + 2
 
 
-@pytest.mark.parametrize("work", [use_a_generated_id, add_to_a_changed_column])
+async def get_a_dropped_object_again(session: AsyncSession) -> bool:
+    await session.get_one(Show, 1)
+    return await use_a_generated_id(session)
+
+
+@pytest.mark.parametrize(
+    "work", [use_a_generated_id, add_to_a_changed_column, get_a_dropped_object_again]
+)
 @pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
 async def test_get_flushes_although_another_invocation_has_prefetched_the_row(
     make_database: DatabaseFactory,
     work: Callable[[AsyncSession], Awaitable[bool]],
     group_commit: bool,
 ) -> None:
+    assert await run_beside_a_prefetch(make_database, work, group_commit=group_commit)
+
+
+async def filter_with_an_option(session: AsyncSession) -> bool:
+    only_sold_shows = with_loader_criteria(Show, Show.sold > 0)
+    return await session.get(Show, 1, options=[only_sold_shows]) is None
+
+
+async def filter_with_a_listener(session: AsyncSession) -> bool:
+    @event.listens_for(session.sync_session, "do_orm_execute")
+    def hide_unsold_shows(state: ORMExecuteState) -> None:
+        state.statement = state.statement.options(with_loader_criteria(Show, Show.sold > 0))
+
+    return await session.get(Show, 1) is None
+
+
+async def get_without_autoflush(session: AsyncSession) -> bool:
+    session.add(review := Review())
+    await session.get_one(Hall, 1, execution_options={"autoflush": False})
+    return review.id is None
+
+
+async def merge_all_after_raw_sql(session: AsyncSession) -> bool:
+    await session.execute(text("UPDATE shows SET sold = 5"))
+    await session.merge_all([Show(id=1, sold=0)])
+    await session.flush()
+    return bool(await session.scalar(text("SELECT sold = 0 FROM shows")))
+
+
+@pytest.mark.parametrize(
+    "work",
+    [filter_with_an_option, filter_with_a_listener, get_without_autoflush, merge_all_after_raw_sql],
+)
+@pytest.mark.parametrize("group_commit", [False, True], ids=["alone", "grouped"])
+async def test_another_invocations_prefetched_row_changes_no_result(
+    make_database: DatabaseFactory,
+    work: Callable[[AsyncSession], Awaitable[bool]],
+    group_commit: bool,
+) -> None:
+    assert await run_beside_a_prefetch(make_database, work, group_commit=group_commit)
+
+
+async def run_beside_a_prefetch(
+    make_database: DatabaseFactory,
+    work: Callable[[AsyncSession], Awaitable[bool]],
+    *,
+    group_commit: bool,
+) -> bool:
+    """Return the result of a handler that arrives together with an invocation which prefetches the show."""
     service = Service("theatre")
 
     @service.command(group_commit=group_commit)
     async def run(tx: Transaction, request: ShowRequest) -> None:
         if not request.prefetches_show:
-            has_flushed.append(await work(tx.session))
+            results.append(await work(tx.session))
 
     @run.prefetch
-    async def load_show(tx: Transaction, requests: Sequence[ShowRequest]) -> Sequence[Show]:
+    async def lock_show(tx: Transaction, requests: Sequence[ShowRequest]) -> Sequence[Show]:
         is_needed = any(request.prefetches_show for request in requests)
-        return [await tx.session.get_one(Show, 1)] if is_needed else []
+        return [await tx.session.get_one(Show, 1, with_for_update=True)] if is_needed else []
 
-    has_flushed: list[bool] = []
+    results: list[bool] = []
     url = await make_database("theatre", seed_sql=SEED_SQL)
 
     async with run_service(service, url):
-        await together(run(ShowRequest(True), key=None), run(ShowRequest(False), key=None))
+        await asyncio.gather(run(ShowRequest(True), key=None), run(ShowRequest(False), key=None))
 
-    assert has_flushed == [True]
+    # If the group was rolled back, the last run is the one that has committed.
+    return results[-1]
 
 
 def raise_price(session: Session, *_: object) -> None:

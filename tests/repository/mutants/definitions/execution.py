@@ -338,9 +338,16 @@ MUTANTS = (
     Mutant(
         "a group skips the autoflush of a query that it saves",
         "libs/dockyard/db/group_session.py",
-        "if self._has_skipped_autoflush(self._use, instance):",
+        "if allows_autoflush and not self.is_flushing and self.has_unflushed_changes:",
         "if False:",
         (f"{SHARED_OBJECTS}::test_get_flushes_although_another_invocation_has_prefetched_the_row",),
+    ),
+    Mutant(
+        "a group skips the filter of a query that it saves",
+        "libs/dockyard/db/group_session.py",
+        "use.has_skipped_filter |= is_first_read",
+        "pass",
+        (f"{SHARED_OBJECTS}::test_another_invocations_prefetched_row_changes_no_result",),
     ),
     Mutant(
         "a group shares a value that PostgreSQL has rounded",
