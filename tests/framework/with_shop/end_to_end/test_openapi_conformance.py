@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from dockyard.http.app import MAX_WAIT_SECONDS
 from dockyard_cli.local.platform import LocalPlatform
 from shop.service_names import SERVICE_NAMES
 from tests.support.platform_client import full_access_headers
@@ -17,6 +18,8 @@ EXAMPLES = int(os.environ.get("DOCKYARD_FUZZ_EXAMPLES", "0"))
 GENERATION_OPTIONS = [f"--max-examples={EXAMPLES}"] if EXAMPLES else ["--phases=coverage"]
 SEED = os.environ.get("DOCKYARD_SEED", "0")
 CHECKS = ["--checks=all", "--exclude-checks=positive_data_acceptance"]
+# A request with `Prefer: wait` may take as long as it asks for.
+REQUEST_TIMEOUT_SECONDS = MAX_WAIT_SECONDS + 10
 HOOKS = Path(__file__).with_name("schemathesis_hooks.py")
 
 
@@ -42,6 +45,7 @@ def test_a_service_conforms_to_its_openapi_document(
                 *CHECKS,
                 *GENERATION_OPTIONS,
                 f"--seed={SEED}",
+                f"--request-timeout={REQUEST_TIMEOUT_SECONDS}",
             ),
             *(
                 "--generation-database=none",
