@@ -137,20 +137,10 @@ class GroupSession(HandlerSession):
         super().flush(objects)
 
     def get(self, *args: Any, **kwargs: Any) -> Any:
-        """Flush, return an object by its primary key, and record it.
-
-        The group may have loaded the object for another invocation. That saves the query, but the handler may rely on
-        the query's autoflush, for example for the generated key of a new object. Whether a session of its own would
-        have sent the query is unknown here, so every call flushes.
-        """
+        """Return an object by its primary key, and record it."""
         use = self._use
         if use is None:
             return super().get(*args, **kwargs)
-
-        execution_options = kwargs.get("execution_options") or {}
-        allows_autoflush = self.autoflush and execution_options.get("autoflush", True)
-        if allows_autoflush and not self.is_flushing and self.has_unflushed_changes:
-            self.flush()
 
         earlier_queries = use.query_count
         instance = super().get(*args, **kwargs)
@@ -160,12 +150,25 @@ class GroupSession(HandlerSession):
         has_skipped_query = use.query_count == earlier_queries
         use.query_count = earlier_queries  # Its query has returned only this object.
 
-        if has_skipped_query and self._may_filter(kwargs):
-            is_first_read = all(known is not instance for known in use.objects)
-            use.has_skipped_filter |= is_first_read
+        # A session keeps its changed objects, so a session of its own would not have queried for one.
+        if has_skipped_query and not attributes.instance_state(instance).modified:
+            self._replace_query(use, instance, kwargs)
 
         self.note_read(instance)
         return instance
+
+    def _replace_query(
+        self, use: SessionUse, instance: object, get_arguments: Mapping[str, Any]
+    ) -> None:
+        """Make up for the query that `get` may have saved only because the group had loaded the object.
+
+        The handler may rely on that query's autoflush, for example for the generated key of a new object. It may
+        also rely on the query's filter, which only a transaction of its own can apply.
+        """
+        if self._may_filter(get_arguments):
+            use.has_skipped_filter |= all(known is not instance for known in use.objects)
+        if self.autoflush and not self.is_flushing and self.has_unflushed_changes:
+            self.flush()
 
     def _may_filter(self, get_arguments: Mapping[str, Any]) -> bool:
         """Return whether the query of a `get` may hide its row, as `with_loader_criteria` does for a tenant."""

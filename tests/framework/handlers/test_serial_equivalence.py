@@ -180,6 +180,7 @@ async def test_group_commit_changes_no_result_and_no_row(make_database: Database
     @example([Program([("take", 0)])] * 5)
     @example([Program([("expression", 0)])] * 5)
     @example([Program([("increment", 0)]), Program([("refresh", 0)]), Program([("get", 0)])])
+    @example([Program([]), Program([("increment", 0), ("refresh", 0)])])
     @example([Program([("increment", 0)]), Program([("raw read", 0)])])
     @example([Program([("raw update", 0)]), Program([("increment", 0)])])
     @example([Program([("increment", 0)]), Program([("increment", 0), ("reject", 0)])])

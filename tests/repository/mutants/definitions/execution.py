@@ -338,14 +338,14 @@ MUTANTS = (
     Mutant(
         "a group skips the autoflush of a query that it saves",
         "libs/dockyard/db/group_session.py",
-        "if allows_autoflush and not self.is_flushing and self.has_unflushed_changes:",
+        "if self.autoflush and not self.is_flushing and self.has_unflushed_changes:",
         "if False:",
         (f"{SHARED_OBJECTS}::test_get_flushes_although_another_invocation_has_prefetched_the_row",),
     ),
     Mutant(
         "a group skips the filter of a query that it saves",
         "libs/dockyard/db/group_session.py",
-        "use.has_skipped_filter |= is_first_read",
+        "use.has_skipped_filter |= all(known is not instance for known in use.objects)",
         "pass",
         (f"{SHARED_OBJECTS}::test_another_invocations_prefetched_row_changes_no_result",),
     ),
