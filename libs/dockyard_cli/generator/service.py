@@ -207,8 +207,10 @@ def check_name(name: str, system: System) -> None:
     packages = {service.package for service in system.services.values()}
     modules = [Path(source, name + suffix) for source in system.sources for suffix in ("", ".py")]
 
-    if not (NAME_PATTERN.fullmatch(name) and re.fullmatch(r"[a-z0-9]+(_[a-z0-9]+)*", name)):
-        problem = "must start with a-z, and have at most 28 of a-z, 0-9 and single underscores between them"
+    if not re.fullmatch(r"[a-z][a-z0-9]*(_[a-z0-9]+)*", name):
+        problem = "must start with a-z, and have only a-z, 0-9 and single underscores between them"
+    elif not NAME_PATTERN.fullmatch(name):
+        problem = "has more than 28 characters"
     elif name in (*system.services, *packages):
         problem = f"is already used in {FILE_NAME}"
     elif name in (*RESERVED_NAMES, *GENERATOR_NAMES, system.contracts.partition(".")[0]):

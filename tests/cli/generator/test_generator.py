@@ -193,10 +193,8 @@ def test_new_entry_keeps_comments_and_ports(tmp_path: Path, ports: tuple[str, st
 @pytest.mark.parametrize(
     ("name", "problem"),
     [
-        *(
-            (name, "must start with a-z")
-            for name in ("", "Big", "a-b", "1a", "a_", "a__b", "../a", "a" * 29)
-        ),
+        *((name, "must start with a-z") for name in ("", "Big", "a-b", "1a", "a_", "a__b", "../a")),
+        ("a" * 29, "has more than 28 characters"),
         ("bookings", "already used in dockyard.toml"),
         ("invariants", "already used by"),
         *((name, "is reserved") for name in ("redis", "contracts", "run")),
