@@ -247,8 +247,8 @@ class DistributedTransactionAdmin:
         ids = sorted((key for key in found if key.startswith(prefix)), reverse=newest_first)
         page = ids[:page_size]
 
-        sagas = await self._runtime.log.load(page)
-        summaries = [*others, *map(self._summarise, sagas.values())]
+        sagas = [self._summarise(stored) async for stored in self._runtime.log.load_each(page)]
+        summaries = [*others, *sagas]
         by_id = {summary.transaction_id: self._with_state_and_age(summary) for summary in summaries}
 
         last_id = page[-1] if len(ids) > page_size else ""

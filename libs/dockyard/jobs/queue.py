@@ -5,13 +5,14 @@ is not forgotten: a job with two interrupted attempts is a suspect (see `dockyar
 Later claims renew the leases of the jobs that are still running.
 
 First attempts and retries are claimed in turns, and a kind can limit its retries. So failing jobs cannot take all of
-its connections, even if they hang, and a backlog of healthy jobs cannot starve the retries.
+its connections, even if they hang, and a backlog of healthy jobs cannot starve the retries. Each of
+the two lanes also has a limit in bytes.
 """
 
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -77,6 +78,9 @@ from dockyard.telemetry.tracing import restore_context, use_context, use_span
 MAX_FAILURES = 5
 DEFAULT_RETRY = RetryPolicy(MAX_FAILURES, first_delay_seconds=0.1, max_delay_seconds=30.0)
 POLL_INTERVAL_SECONDS = 0.75
+# The total size of one kind's first attempts that a replica runs at once. Its retries may have as much again. The job
+# that reaches the size still fits.
+MAX_RUNNING_BYTES = 4 * 1024 * 1024
 # How often the worker parks the jobs of unknown kinds, and adds the missing jobs of recurring kinds.
 UPKEEP_INTERVAL_SECONDS = 60.0
 MIN_LEASE_SECONDS = 3.0
@@ -102,8 +106,8 @@ _IS_DUE = "NOT parked AND due_at <= now() AND id <> ALL(:excluded)"
 CLAIM = text(
     f"""
     WITH wanted AS (
-        SELECT * FROM unnest(:kinds, :slots, :retry_slots, :leases, :first_attempts, :retries)
-                      AS wanted (kind, slots, retry_slots, lease_seconds, first_attempts, retries)
+        SELECT * FROM unnest(:kinds, :slots, :retry_slots, :leases, :first_attempts, :retries, :bytes, :retry_bytes)
+                      AS wanted (kind, slots, retry_slots, lease_seconds, first_attempts, retries, bytes, retry_bytes)
     ), first_level AS (
         SELECT {FIRST_LEVEL_SQL} FROM dockyard.jobs WHERE {_IS_SUSPECT}
     ), due_suspect AS MATERIALIZED (
@@ -118,13 +122,17 @@ CLAIM = text(
     ), ordinary AS MATERIALIZED (
         SELECT id, open_attempts AS level FROM wanted, LATERAL (
             SELECT id, open_attempts
-              FROM (VALUES (false, first_attempts, slots), (true, retries, least(slots, retry_slots)))
-                   AS lane (is_retry, running, lane_slots), LATERAL (
-                   SELECT id, open_attempts, due_at FROM dockyard.jobs
-                    WHERE kind = wanted.kind AND (failing_since IS NOT NULL) = is_retry
-                      AND {_IS_DUE} AND NOT {_IS_SUSPECT}
-                    ORDER BY due_at, id LIMIT lane_slots FOR UPDATE SKIP LOCKED) AS oldest
-             ORDER BY running + row_number() OVER (PARTITION BY is_retry ORDER BY due_at, id), due_at, id
+              FROM (VALUES (false, first_attempts, bytes, slots),
+                           (true, retries, retry_bytes, least(slots, retry_slots)))
+                   AS lane (is_retry, running, running_bytes, lane_slots), LATERAL (
+                   SELECT *, row_number() OVER so_far AS place, sum(size) OVER so_far - size AS bytes_ahead
+                     FROM (SELECT id, open_attempts, due_at, octet_length(data) AS size FROM dockyard.jobs
+                            WHERE kind = wanted.kind AND (failing_since IS NOT NULL) = is_retry
+                              AND {_IS_DUE} AND NOT {_IS_SUSPECT}
+                            ORDER BY due_at, id LIMIT lane_slots FOR UPDATE SKIP LOCKED) AS oldest
+                   WINDOW so_far AS (ORDER BY due_at, id)) AS measured
+             WHERE running_bytes + bytes_ahead < {MAX_RUNNING_BYTES}
+             ORDER BY running + place, due_at, id
              LIMIT slots - (SELECT count(*) FROM suspect WHERE kind = wanted.kind)) AS due
     ), running AS MATERIALIZED (
         SELECT id FROM dockyard.jobs
@@ -147,7 +155,7 @@ CLAIM = text(
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("kinds"),
-    *integer_arrays("slots", "retry_slots", "first_attempts", "retries"),
+    *integer_arrays("slots", "retry_slots", "first_attempts", "retries", "bytes", "retry_bytes"),
     *double_arrays("leases"),
     *bigint_arrays("excluded"),
     *IDENTITY_PARAMETERS,
@@ -267,6 +275,17 @@ class _KindState:
         return max(limit - running_retries, 0)
 
 
+class _Lane:
+    """The numbers and the total sizes of the first attempts, or of the retries, that are running, by kind."""
+
+    def __init__(self, jobs: Iterable[Job]) -> None:
+        self.counts: Counter[str] = Counter()
+        self.bytes: Counter[str] = Counter()
+        for job in jobs:
+            self.counts[job.kind] += 1
+            self.bytes[job.kind] += len(job.data)
+
+
 @dataclass(frozen=True, slots=True)
 class _FailedJob:
     job: Job
@@ -374,16 +393,20 @@ class JobQueue:
         room = min(self._suspects.room, 1.0 - claimed_shares)
 
         running = list(self._running.values())
-        first_attempts = Counter(job.kind for job in running if not job.failing_seconds)
-        retries = Counter(job.kind for job in running if job.failing_seconds)
+        first_attempts = _Lane(job for job in running if not job.failing_seconds)
+        retries = _Lane(job for job in running if job.failing_seconds)
 
         values = {
             **table.identify(running),
             "kinds": list(names),
-            "first_attempts": [first_attempts[name] for name in names],
-            "retries": [retries[name] for name in names],
+            "first_attempts": [first_attempts.counts[name] for name in names],
+            "retries": [retries.counts[name] for name in names],
+            "bytes": [first_attempts.bytes[name] for name in names],
+            "retry_bytes": [retries.bytes[name] for name in names],
             "slots": [max(state.kind.max_concurrency - state.busy_slots, 0) for state in states],
-            "retry_slots": [state.count_retry_slots(retries[state.kind.name]) for state in states],
+            "retry_slots": [
+                state.count_retry_slots(retries.counts[state.kind.name]) for state in states
+            ],
             "leases": [
                 state.kind.lease_seconds + self._context.settings.breakpoint_seconds
                 for state in states

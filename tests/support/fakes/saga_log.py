@@ -1,9 +1,10 @@
 """In-memory saga log for simulations. It passes the same conformance suite as the PostgreSQL log."""
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 
+import msgspec
 from msgspec.structs import replace
 
 from dockyard.clock import Clock, SystemClock
@@ -131,11 +132,21 @@ class MemorySagaLog:
         return {
             saga.instance.saga_id: saga
             for kind, room in rooms.items()
-            for is_urgent, limit in ((True, room.urgent), (False, room.ordinary))
-            for saga in sorted(queues[kind, is_urgent], key=lambda saga: saga.wake_at or LONG_AGO)[
-                :limit
-            ]
+            for saga in (
+                *head_of(queues[kind, True], room.urgent, room.urgent_bytes),
+                *head_of(queues[kind, False], room.ordinary, room.ordinary_bytes),
+            )
         }
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         return {saga_id: self._sagas[saga_id] for saga_id in saga_ids if saga_id in self._sagas}
+
+
+def head_of(queue: list[StoredSaga], count: int, free_bytes: int) -> Iterator[StoredSaga]:
+    for saga in sorted(queue, key=lambda saga: saga.wake_at or LONG_AGO)[:count]:
+        size_bytes = len(msgspec.json.encode((saga.instance.input, saga.entries)))
+        yield replace(saga, size_bytes=size_bytes)
+
+        free_bytes -= size_bytes
+        if free_bytes <= 0:
+            return

@@ -2,8 +2,8 @@
 
 A saga is runnable if it is new, if its wait has ended, if an operator has resumed it, or if its owner has failed. Until
 a replica has room, it is only a row. Each kind of saga (its name) has its own limit, so no kind delays another. An
-urgent saga, which has a hold or must compensate, does not wait for that limit. A saga that takes turns by its business
-key is runnable once it has got its turn.
+urgent saga, which has a hold or must compensate, does not wait for that limit. Large sagas reach a limit in bytes
+first. A saga that takes turns by its business key is runnable once it has got its turn.
 
 The query only finds candidates. The claim is the driver's first log entry, and if two replicas write one, the log
 accepts the first. See docs/explanation/coordination.md and docs/operate/replicas.md.
@@ -14,6 +14,8 @@ from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextvars import Context
 
+import msgspec
+
 from dockyard.clock import Clock, IdGenerator
 from dockyard.cluster.membership import ClusterMembership
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
@@ -22,6 +24,7 @@ from dockyard.saga.declaration.definition import SagaPlan
 from dockyard.saga.driver import DriverContext, LocalStepCommitter, SagaDriver
 from dockyard.saga.log.entries import CANCEL_REQUESTED, CancelRequested
 from dockyard.saga.log.interface import (
+    MAX_RUNNING_BYTES,
     PARKED,
     RUNNING,
     LogConflictError,
@@ -107,6 +110,8 @@ class SagaScheduler:
         self._group: asyncio.TaskGroup | None = None
         self.drivers: dict[str, SagaDriver] = {}
         self._counts: Counter[str] = Counter()
+        # The sizes that the running sagas had at their claim, by kind and urgency.
+        self._bytes: Counter[tuple[str, bool]] = Counter()
         # The kinds that may have sagas waiting for their turn.
         self._backlogged: set[str] = set()
         self._skipped_until: dict[str, float] = {}
@@ -142,7 +147,8 @@ class SagaScheduler:
                 self._backlogged.add(instance.saga)
                 self._poll_if_room(instance.saga)
             else:
-                self._start(StoredSaga(instance, RUNNING, ()))
+                size_bytes = len(msgspec.json.encode(instance.input))
+                self._start(StoredSaga(instance, RUNNING, (), size_bytes=size_bytes))
 
     def poll_soon(self) -> None:
         """Look for runnable sagas now, because a committed transaction has made one runnable."""
@@ -167,6 +173,7 @@ class SagaScheduler:
         finally:
             self.drivers.clear()
             self._counts.clear()
+            self._bytes.clear()
 
     async def _ask_periodically(self) -> None:
         while True:
@@ -196,10 +203,8 @@ class SagaScheduler:
         excluded_ids = [*self.drivers, *self._skipped_until]
         found = await self._log.find_runnable(rooms, self._other_owners(), excluded_ids)
 
-        counts = Counter(
-            stored.instance.saga for stored in found.values() if stored and not stored.is_urgent
-        )
-        self._backlogged = {kind for kind, room in rooms.items() if counts[kind] >= room.ordinary}
+        ordinary = [stored for stored in found.values() if stored and not stored.is_urgent]
+        self._backlogged = {kind for kind, room in rooms.items() if _fills(ordinary, kind, room)}
 
         for saga_id, stored in found.items():
             if (
@@ -230,7 +235,12 @@ class SagaScheduler:
 
     def _room(self, kind: str) -> Room:
         count = self._counts[kind]
-        return Room(max(self._limits[kind] - count, 0), self._max_in_flight - count)
+        ordinary_bytes = MAX_RUNNING_BYTES - self._bytes[kind, False]
+        urgent_bytes = MAX_RUNNING_BYTES - self._bytes[kind, True]
+
+        ordinary = max(self._limits[kind] - count, 0) if ordinary_bytes > 0 else 0
+        urgent = self._max_in_flight - count if urgent_bytes > 0 else 0
+        return Room(ordinary, urgent, ordinary_bytes, urgent_bytes)
 
     def _poll_if_room(self, kind: str) -> None:
         if kind in self._backlogged and self._room(kind).ordinary:
@@ -266,13 +276,15 @@ class SagaScheduler:
             driver = SagaDriver(self._context, plan, stored, token)
             self.drivers[instance.saga_id] = driver
             self._counts[instance.saga] += 1
+            self._bytes[instance.saga, stored.is_urgent] += stored.size_bytes
             metrics.SAGAS_RUNNING.set(len(self.drivers))
 
             # A turn after a crash has none of the request's context variables, so the first one must not have them.
-            self._group.create_task(self._drive(driver, instance), context=Context())
+            self._group.create_task(self._drive(driver, stored), context=Context())
 
-    async def _drive(self, driver: SagaDriver, instance: SagaInstance) -> None:
+    async def _drive(self, driver: SagaDriver, stored: StoredSaga) -> None:
         """Run one turn of a saga. An error stops only this saga, which stays runnable."""
+        instance = stored.instance
         try:
             await driver.run()
         except* Exception as errors:  # noqa: BLE001
@@ -283,10 +295,17 @@ class SagaScheduler:
         finally:
             del self.drivers[instance.saga_id]
             self._counts[instance.saga] -= 1
+            self._bytes[instance.saga, stored.is_urgent] -= stored.size_bytes
             metrics.SAGAS_RUNNING.set(len(self.drivers))
             self._poll_if_room(instance.saga)
             if instance.turn and driver.has_ended:
                 self._pass_turn_soon(instance.turn)
+
+
+def _fills(found: Sequence[StoredSaga], kind: str, room: Room) -> bool:
+    """Return whether the ordinary sagas that a search has found use up a kind's room, so that more may be waiting."""
+    sizes = [stored.size_bytes for stored in found if stored.instance.saga == kind]
+    return len(sizes) >= room.ordinary or sum(sizes) >= room.ordinary_bytes
 
 
 def _key(instance: SagaInstance) -> tuple[str, int]:

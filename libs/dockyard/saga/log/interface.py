@@ -37,6 +37,10 @@ ENDED = "ended"
 RESUMED = "resumed"
 
 
+# The total size of the ordinary sagas of one kind that a replica runs at once. Its urgent ones may have as much again.
+MAX_RUNNING_BYTES = 8 * 1024 * 1024
+
+
 class SagaInstance(msgspec.Struct, frozen=True):
     """The stored record of a saga run, with its input, its trace context and its owner.
 
@@ -84,7 +88,8 @@ class StoredSaga(msgspec.Struct, frozen=True):
 
     `abort` is the abort in the saga's row, which the log may not show yet. `wake_at` is when a waiting saga wakes up.
     A saga `is_urgent` if it has a hold or a prepared transaction, or must compensate. While it waits for the turn of
-    its business key, `blocked_by` has the id and the status of the first saga with that key.
+    its business key, `blocked_by` has the id and the status of the first saga with that key. `size_bytes` is the size
+    of its input and its entries as JSON.
     """
 
     instance: SagaInstance
@@ -94,6 +99,7 @@ class StoredSaga(msgspec.Struct, frozen=True):
     wake_at: datetime | None = None
     is_urgent: bool = False
     blocked_by: str | None = None
+    size_bytes: int = 0
 
     @property
     def entries(self) -> list[AnyLogEntry]:
@@ -190,10 +196,15 @@ def row_locked_error() -> LockTimeoutError:
 
 
 class Room(NamedTuple):
-    """The numbers of further ordinary and urgent sagas of one kind that a replica can run."""
+    """The numbers of further ordinary and urgent sagas of one kind that a replica can run, and their total sizes.
+
+    The saga that reaches a size still fits, so no saga is too large to run.
+    """
 
     ordinary: int
     urgent: int
+    ordinary_bytes: int = MAX_RUNNING_BYTES
+    urgent_bytes: int = MAX_RUNNING_BYTES
 
 
 class SagaLog(Protocol):

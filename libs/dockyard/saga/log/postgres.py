@@ -4,7 +4,8 @@ Fencing tokens and unique sequence numbers ensure a single writer for each saga.
 docs/operate/data-retention.md for the purge of ended sagas.
 """
 
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any
 
@@ -44,6 +45,8 @@ from dockyard.saga.log.interface import (
     status_after,
 )
 from dockyard.telemetry.logs import get_logger
+
+MAX_PAGE_BYTES = 4 * 1024 * 1024
 
 # The parts of a statement that inserts new sagas, each without an owner and due now. See `saga_columns`.
 NEW_SAGA_PARAMETERS = (
@@ -194,22 +197,39 @@ SELECT_STORED = """
 SELECT_BY_ID = text(f"{SELECT_STORED} WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id").bindparams(
     *text_arrays("saga_ids")
 )
+_SIZE = """
+    octet_length(input::text)
+    + (SELECT coalesce(sum(octet_length(entry::text)), 0) FROM dockyard.saga_log WHERE saga_id = sagas.saga_id)
+"""
+SELECT_SIZES = text(
+    f"SELECT saga_id, {_SIZE} FROM dockyard.sagas WHERE saga_id = ANY(:saga_ids)"  # noqa: S608  # A constant.
+).bindparams(*text_arrays("saga_ids"))
+
+_HEAD_OF_QUEUE = """
+    WHERE status IN ('running', 'compensating', 'waiting') AND saga = kind COLLATE "C" AND is_urgent = urgency
+      AND queued_as IS NULL AND coalesce(wake_at, '-infinity') <= now()
+      AND owner_token <> ALL(:excluded_owners) AND saga_id NOT IN (SELECT unnest(:excluded_ids))
+      AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
+    ORDER BY coalesce(wake_at, '-infinity')
+"""
 # Reads the head of two queues for each kind, in the index `sagas_runnable`. A saga that has been claimed has no
-# `wake_at`, so it is first if its owner fails.
+# `wake_at`, so it is first if its owner fails. The subquery in `LIMIT` measures no saga behind the last that fits.
 SELECT_RUNNABLE = text(
     f"""
-    SELECT found.* FROM unnest(:kinds, :is_urgent, :limits) AS wanted (kind, urgency, room), LATERAL (
-        {SELECT_STORED}
-         WHERE status IN ('running', 'compensating', 'waiting') AND saga = kind COLLATE "C" AND is_urgent = urgency
-           AND queued_as IS NULL AND coalesce(wake_at, '-infinity') <= now()
-           AND owner_token <> ALL(:excluded_owners) AND saga_id NOT IN (SELECT unnest(:excluded_ids))
-           AND (:runnable_keys IS NULL OR concat_ws(' ', saga, version, steps_hash) = ANY(:runnable_keys))
-         ORDER BY coalesce(wake_at, '-infinity') LIMIT room) AS found
+    SELECT found.* FROM unnest(:kinds, :is_urgent, :limits, :sizes) AS wanted (kind, urgency, room, room_bytes),
+    LATERAL (
+        {SELECT_STORED} {_HEAD_OF_QUEUE}
+        LIMIT least(room, (
+            SELECT place
+              FROM (SELECT row_number() OVER so_far AS place, sum(size) OVER so_far AS bytes
+                      FROM (SELECT {_SIZE} AS size FROM dockyard.sagas {_HEAD_OF_QUEUE} LIMIT room) AS head
+                    WINDOW so_far AS (ROWS UNBOUNDED PRECEDING)) AS measured
+             WHERE bytes >= room_bytes LIMIT 1))) AS found
     """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
     *text_arrays("kinds", "excluded_ids", "runnable_keys"),
     *boolean_arrays("is_urgent"),
-    *integer_arrays("limits"),
+    *integer_arrays("limits", "sizes"),
     *bigint_arrays("excluded_owners"),
 )
 PASS_TURNS = text("SELECT dockyard.pass_saga_turns(:turns)").bindparams(*text_arrays("turns"))
@@ -276,10 +296,13 @@ class PostgresSagaLog:
         """Load the sagas that a replica may claim, as many of each kind as there is room for."""
         urgent_limits = [room.urgent for room in rooms.values()]
         ordinary_limits = [room.ordinary for room in rooms.values()]
+        urgent_sizes = [room.urgent_bytes for room in rooms.values()]
+        ordinary_sizes = [room.ordinary_bytes for room in rooms.values()]
         params = {
             "kinds": [*rooms, *rooms],
             "is_urgent": [True] * len(rooms) + [False] * len(rooms),
             "limits": urgent_limits + ordinary_limits,
+            "sizes": urgent_sizes + ordinary_sizes,
             "excluded_owners": list(excluded_owners),
             "excluded_ids": list(excluded_ids),
             "runnable_keys": self._runnable_keys,
@@ -288,7 +311,6 @@ class PostgresSagaLog:
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_RUNNABLE, params)
 
-        LOADED_PAYLOADS.add(sum(len(row.input) for row in rows))
         return {row.saga_id: self._decode_saga(row) for row in rows}
 
     async def pass_turns(self, turns: Collection[str] | None) -> None:
@@ -304,11 +326,30 @@ class PostgresSagaLog:
         decoded = {row.saga_id: self._decode_saga(row) for row in rows}
         return {saga_id: stored for saga_id, stored in decoded.items() if stored is not None}
 
+    async def load_each(self, saga_ids: Sequence[str]) -> AsyncIterator[StoredSaga]:
+        """Yield the sagas that `load` would return, in no particular order, and read only a few large ones at once."""
+        async with self._database.read() as connection:
+            sizes = await connection.execute(SELECT_SIZES, {"saga_ids": list(saga_ids)})
+
+        pages: defaultdict[int, list[str]] = defaultdict(list)
+        total_bytes = 0
+        for saga_id, size in sizes:
+            pages[total_bytes // MAX_PAGE_BYTES].append(saga_id)
+            total_bytes += size
+
+        for page in pages.values():
+            for stored in (await self.load(page)).values():
+                yield stored
+
     def _decode_saga(self, row: Any) -> StoredSaga | None:
         """Decode a saga and its log from a database row, or return None if that fails.
 
         The failure is logged once for each version of a saga definition.
         """
+        texts = [row.input, *(entry for _, _, entry in row.records)]
+        size_bytes = sum(len(json.encode()) for json in texts)
+        LOADED_PAYLOADS.add(size_bytes)
+
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in row.records]
             abort = CancelRequested(row.abort_message, row.abort_code) if row.abort_code else None
@@ -320,6 +361,7 @@ class PostgresSagaLog:
                 row.wake_at,
                 row.is_urgent,
                 row.blocked_by,
+                size_bytes,
             )
         except msgspec.MsgspecError:
             # A newer release may have written an entry type that this one does not know.

@@ -475,6 +475,20 @@ async def test_each_kind_has_a_queue_of_ordinary_sagas_and_one_of_urgent_ones(
     assert await runnable(backend.log, Room(1, 1), owners=[7, 8], ids=["first"]) == ["second"]
 
 
+async def test_a_search_ends_with_the_saga_that_uses_up_the_bytes(
+    backend: SagaLogUnderTest,
+) -> None:
+    large = {"text": "é" * 50_000}
+    for name in ("large-result", "small", "large-input", "last"):
+        await backend.start([replace(instance(name), input=large if name == "large-input" else {})])
+    await backend.log.write([log_append("large-result", Started(), StepDone("deduct", large))])
+
+    assert await runnable(backend.log, Room(10, 10, 1)) == ["large-result"]
+    found = await backend.log.find_runnable({"checkout": Room(10, 10, 150_000)}, [], [])
+    sizes = {name: round(saga.size_bytes, -3) for name, saga in found.items()}
+    assert sizes == {"large-result": 100_000, "small": 0, "large-input": 100_000}
+
+
 async def test_a_turn_passes_in_order_when_its_whole_transaction_has_ended(
     backend: SagaLogUnderTest,
 ) -> None:
