@@ -86,7 +86,7 @@ class Connection:
         on_stale: Called after an error that affects all connections of the pool.
         reset_sql: Restores the role and the settings with which the pool has lent the connection.
         max_idle_seconds: How long the server lets a transaction be idle.
-        is_blocked: Asks on another connection whether this one waits for a lock.
+        is_blocked: Asks on another connection whether this one waits for a lock. None means no response.
         is_public: True if the application can send statements outside a handler or block too.
 
     Attributes:
@@ -109,7 +109,7 @@ class Connection:
         on_stale: Callable[[], None],
         reset_sql: str,
         max_idle_seconds: float,
-        is_blocked: Callable[[asyncpg.Connection[Any]], Awaitable[bool]] | None = None,
+        is_blocked: Callable[[asyncpg.Connection[Any]], Awaitable[bool | None]] | None = None,
         *,
         is_public: bool = False,
     ) -> None:
@@ -332,11 +332,16 @@ class Connection:
         self.has_paused = False
 
     async def check_blocked(self) -> bool:
-        """Ask the server, on another connection, whether this one waits for another transaction's lock."""
+        """Ask the server, on another connection, whether this one waits for another transaction's lock.
+
+        If a busy server does not respond in time, the previous response for the same statement still holds.
+        """
         if self._is_blocked is None or self._is_idle or not self._is_in_use():
             return False
 
-        self.was_blocked = await self._is_blocked(self._driver)
+        is_blocked = await self._is_blocked(self._driver)
+        if is_blocked is not None:
+            self.was_blocked = is_blocked
         return self.was_blocked
 
     async def interrupt(self, task: asyncio.Task[Any], max_seconds: float) -> None:

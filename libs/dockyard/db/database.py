@@ -177,7 +177,7 @@ class Database:
         self._timeouts = timeouts
         self._observer = observer or self
         # However many handlers are slow, the checks take only one of the observer's connections.
-        self._lock_checks: Batcher[int, bool] = Batcher("lock checks", self._find_blocked)
+        self._lock_checks: Batcher[int, bool | None] = Batcher("lock checks", self._find_blocked)
         # Behind PgBouncer, the process id that the driver reports is not that of the server.
         self._backend_pids: WeakKeyDictionary[asyncpg.Connection[Any], int] = WeakKeyDictionary()
         self._reset_sql: WeakKeyDictionary[asyncpg.Connection[Any], str] = WeakKeyDictionary()
@@ -340,21 +340,21 @@ class Database:
         finally:
             self._background_slots.release()
 
-    async def _is_blocked(self, driver: asyncpg.Connection[Any]) -> bool:
-        """Return whether a connection of this pool waits for a lock, or False if the server does not say in time."""
+    async def _is_blocked(self, driver: asyncpg.Connection[Any]) -> bool | None:
+        """Return whether a connection of this pool waits for a lock, or None if the server does not say in time."""
         try:
             async with asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS):
                 return await self._observer._lock_checks.submit(self._backend_pids[driver])
         except TimeoutError, UnavailableError:
-            return False
+            return None
 
-    async def _find_blocked(self, pids: Sequence[int]) -> list[bool]:
+    async def _find_blocked(self, pids: Sequence[int]) -> list[bool | None]:
         """Return for each of the server's processes whether it waits for a lock."""
         try:
             async with asyncio.timeout(BLOCKED_CHECK_TIMEOUT_SECONDS), self.read() as connection:
                 rows = await connection.execute(SELECT_BLOCKED, {"pids": pids})
         except TimeoutError:
-            return [False] * len(pids)
+            return [None] * len(pids)
 
         blocked = set(rows.column())
         return [pid in blocked for pid in pids]

@@ -42,14 +42,20 @@ class HandlerTimer:
         """Whether the handler has waited for so long that it cannot get all of its own time."""
         return self._waited_seconds > self.seconds
 
-    def note_lock_wait(self) -> None:
+    def note_lock_wait(self, *, has_continued: bool = False) -> None:
         """Extend the timeout, because a check has found the handler waiting for a lock.
 
         The wait may have begun just after the previous check, and may last until just before the next.
         All of that time is counted, so that the error of the estimate favours the handler.
+
+        Args:
+            has_continued: True if the previous check found the same statement waiting, however long ago that was.
         """
         now = self._loop.time()
-        since = max(self._counted_until, now - LOCK_CHECK_SECONDS)
+        since = self._counted_until
+        if not has_continued:
+            since = max(since, now - LOCK_CHECK_SECONDS)
+
         self._counted_until = now + LOCK_CHECK_SECONDS
         waited_before = min(self._waited_seconds, self.seconds)
         self._waited_seconds += self._counted_until - since

@@ -294,6 +294,7 @@ class Watchdog:
     async def _check_lock_waits(self, connection: Connection) -> None:
         """Extend the handler's timeout while it waits for a lock, or abandon it after `lock_deadline`."""
         while True:
+            was_blocked = connection.was_blocked
             is_blocked = await connection.check_blocked()
             if self._timed_out.done():
                 return
@@ -301,7 +302,7 @@ class Watchdog:
             if is_blocked and MONOTONIC() >= self._lock_deadline:
                 self._timed_out.set_result(_MissedLimit(0, is_due_to_locks=True))
             elif is_blocked and self._timer is not None:
-                self._timer.note_lock_wait()
+                self._timer.note_lock_wait(has_continued=was_blocked)
             await asyncio.sleep(self._seconds_to_lock_check())
 
     def _seconds_to_lock_check(self) -> float:

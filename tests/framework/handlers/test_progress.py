@@ -12,6 +12,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from dockyard import Action, Service, Transaction, UnavailableError
 from dockyard.db import Connection
+from dockyard.db.database import Database
 from dockyard.handlers import executor
 from dockyard.handlers.watchdog import Invocation, run_handler
 from tests.support.running_service import describe, rows, run_service, together
@@ -180,6 +181,41 @@ async def test_a_wait_for_a_lock_does_not_use_up_the_timeout(
         await work_for(wait_seconds)
 
     assert list(map(describe, outcomes.result())) == [expected]
+
+
+@pytest.mark.real_timeouts
+async def test_a_wait_for_a_lock_is_still_counted_when_the_checks_get_no_response(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service = Service("counters")
+    has_been_found = asyncio.Event()
+    find_blocked = Database._find_blocked
+
+    async def respond_until_found(database: Database, pids: list[int]) -> list[bool | None]:
+        if has_been_found.is_set():
+            await work_for(1.2)
+        blocked = await find_blocked(database, pids)
+        if any(blocked):
+            has_been_found.set()
+        return blocked
+
+    monkeypatch.setattr(Database, "_find_blocked", respond_until_found)
+
+    @service.command(timeout_seconds=3)
+    async def add(tx: Transaction, work: Work) -> None:
+        await tx.session.execute(text("SET LOCAL lock_timeout = 0"))
+        await tx.session.execute(text(ADD))
+
+    async with (
+        run_service(service, url, database_statement_timeout_seconds=600) as running,
+        asyncio.TaskGroup() as tasks,
+        running.locking(ADD),
+    ):
+        outcomes = tasks.create_task(together(add(Work(), key=None)))
+        await has_been_found.wait()
+        await work_for(4)
+
+    assert list(map(describe, outcomes.result())) == ["done"]
 
 
 @pytest.mark.real_timeouts

@@ -114,7 +114,7 @@ MUTANTS = (
     Mutant(
         "a wait for a lock uses up a handler's timeout",
         "libs/dockyard/handlers/watchdog.py",
-        "self._timer.note_lock_wait()",
+        "self._timer.note_lock_wait(has_continued=was_blocked)",
         "pass",
         (f"{LOCK_WAIT}[gets its own time]",),
     ),
