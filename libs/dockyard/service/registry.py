@@ -45,6 +45,7 @@ from dockyard.saga.coordinator.api import (
     open_coordinator,
 )
 from dockyard.saga.coordinator.outcome_service import COORDINATOR_SERVICE, OutcomeServicer
+from dockyard.saga.coordinator.versions import check_without_coordinator
 from dockyard.saga.declaration.builder import Saga
 from dockyard.saga.declaration.compiler import CompiledSaga
 from dockyard.saga.steps.external_action import ExternalStepAction, list_external_steps
@@ -184,6 +185,8 @@ class ServiceRegistry[S: ServiceSettings]:
                 names = [*self.stored_names, *self._list_class_names()]
                 await register_names(self.context.database, names)
                 await load_time_offset(self.context)
+                if not self._has_coordinator():
+                    await check_without_coordinator(self.context)
 
                 for resource in self._resources:
                     await resource.open(self.context)

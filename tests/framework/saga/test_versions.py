@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
-from dockyard import ExternalCall, Saga, SagaRun, ServiceSettings, UnavailableError
+from dockyard import ExternalCall, Saga, SagaRun, Service, ServiceSettings, UnavailableError
 from dockyard.errors import StartupError
 from dockyard.participant.termination import CoordinatorOutcome
 from dockyard.saga.coordinator.runtime import CoordinatorRuntime
@@ -125,6 +125,24 @@ async def test_rollback_of_a_release_that_added_a_saga_starts(settings: ServiceS
     await leave_saga(settings, V1, REFUND)
 
     assert await refusal(settings, V1) == ""
+
+
+async def test_dropping_the_coordinator_is_refused(settings: ServiceSettings) -> None:
+    await leave_saga(settings, V1)
+
+    with pytest.raises(StartupError, match="trip has 1 unfinished saga, but is no longer declared"):
+        async with Service("trips").running(settings):
+            pass
+
+
+async def test_rollback_of_the_release_that_added_the_coordinator_starts_with_an_error(
+    settings: ServiceSettings, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with Service("trips").running(settings):
+        await leave_saga(settings, V1)
+
+    async with Service("trips").running(settings):
+        assert caplog.text.count("unfinished sagas need a coordinator") == 1
 
 
 async def test_replica_leaves_alone_a_saga_that_started_with_other_steps(

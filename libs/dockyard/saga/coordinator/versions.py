@@ -181,6 +181,22 @@ async def register_sagas(
     return declared
 
 
+async def check_without_coordinator(context: FrameworkContext) -> None:
+    """Check at startup that a service without a coordinator strands no saga.
+
+    Raises:
+        StartupError: If the release has removed the coordinator of unfinished sagas. A rollback only logs an error.
+    """
+    await register_sagas(context, {})
+
+    async with context.database.read() as connection:
+        for unfinished in await list_unfinished(connection):
+            message = (
+                "unfinished sagas need a coordinator, which this release lacks; declare it again"
+            )
+            log.error(message, extra={"saga": unfinished.saga, "count": unfinished.total})
+
+
 async def list_unfinished(connection: Connection) -> list[UnfinishedSagas]:
     """Count the sagas that have not ended, by name, version and steps."""
     rows = await connection.execute(SELECT_UNFINISHED)
