@@ -381,6 +381,9 @@ async def bind_key(
 
 async def is_request_recorded(context: FrameworkContext, key: ClientKey) -> bool:
     """Return whether a result is stored for the current caller's key, and for the HTTP request that carried it."""
+    if not key.http_digest:
+        return False
+
     records = await load_key_results(context, callers_key(key))
     fingerprint = Fingerprint.join([key.http_digest], current_circumstances(key))
     return any(fingerprint.matches(record.fingerprint) for record in records.values())

@@ -10,7 +10,7 @@ from starlette.types import Scope
 from dockyard import validation
 from dockyard.auth.declarations import find_rules
 from dockyard.auth.routes import CALLER_KEY, identifies_caller
-from dockyard.http.key_headers import read_path_values, with_key_headers
+from dockyard.http.key_headers import read_url_values, with_key_headers
 from dockyard.http.matched_route import get_matched_route
 from dockyard.http.problem_details import IDEMPOTENCY_KEY
 from dockyard.request.caller import ClientKey
@@ -39,10 +39,18 @@ async def idempotency_key(
     metadata = with_key_headers(current_request(), request.scope)
     set_request_metadata(structs.replace(metadata, has_idempotency_key=True))
 
+    client_key = ClientKey(key)
+    client_key.http_digest = await _digest_request(request)
+    client_key.url_values = read_url_values(request.scope)
+    client_key.first_uses = {}
+    return client_key
+
+
+async def _digest_request(request: Request) -> bytes:
     media_type = request.headers.get("Content-Type", "application/json").partition(";")[0]
     if not media_type.endswith("json"):
         # A form has been consumed, and an upload should not be buffered.
-        return key
+        return b""
 
     target = ascii((request.method, request.scope["path"], request.scope["query_string"])).encode()
     if not _has_caller(request.scope):
@@ -51,11 +59,7 @@ async def idempotency_key(
         target += "".join(credentials).encode()
 
     body = await request.body()
-    client_key = ClientKey(key)
-    client_key.http_digest = hashlib.sha256(target + body).digest()
-    client_key.path_values = read_path_values(request.scope)
-    client_key.first_uses = {}
-    return client_key
+    return hashlib.sha256(target + body).digest()
 
 
 def _has_caller(scope: Scope) -> bool:

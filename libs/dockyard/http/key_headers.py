@@ -1,6 +1,6 @@
 """The headers that must be equal in two requests with one idempotency key, because they may select a tenant.
 
-These are `Host`, and the headers that the route declares. The parameters of the path count in the same way. A header
+These are `Host`, and the headers that the route declares. The URL's declared parameters count in the same way. A name
 that may change in a retry never counts: a false 422 would make the client repeat its request under a new key. See
 docs/reference/handlers.md.
 """
@@ -8,12 +8,12 @@ docs/reference/handlers.md.
 import re
 from collections.abc import Iterator
 from functools import lru_cache, partial
-from typing import Any, get_args
+from typing import Any, Literal, get_args
 
 from msgspec.structs import replace
 from pydantic import AliasChoices, BaseModel
 from pydantic.fields import FieldInfo
-from starlette.datastructures import Headers
+from starlette.datastructures import Headers, QueryParams
 from starlette.types import Scope
 
 from dockyard.auth.routes import PROTECTING_ROUTES_KEY, identifies_caller
@@ -31,13 +31,16 @@ ATTEMPT_WORDS = (
     "attempt", "attempts", "b3", "baggage", "captcha", "cf-id", "correlation", "correlationid", "datadog", "date",
     "deadline", "digest", "hmac", "idempotency", "ip", "newrelic", "nonce", "recaptcha", "request-id", "requestid",
     "retries", "retry", "sig", "signature", "span", "timeout", "timestamp", "trace", "traceid", "traceparent",
-    "tracestate", "user-agent",
+    "tracestate", "user-agent", "wait",
 )  # fmt: skip
 ATTEMPT_HEADERS = frozenset({
     "accept-encoding", "cf-ray", "connection", "content-encoding", "content-length", "content-md5", "content-type",
     "forwarded", "prefer", "priority", "referer", "request-context", "transfer-encoding", "via", "x-forwarded-for",
     "x-forwarded-port", "x-forwarded-proto", "x-request-start", "x-request-time",
 })  # fmt: skip
+
+# The attribute of a FastAPI dependency that lists these parameters.
+type ParameterPlace = Literal["header_params", "query_params"]
 
 MAX_CACHED_NAMES = 1024
 _PORT = re.compile(r":\d*$")
@@ -48,18 +51,22 @@ def with_key_headers(metadata: RequestMetadata, scope: Scope) -> RequestMetadata
     return replace(metadata, read_key_headers=partial(_read_key_headers, scope))
 
 
-def read_path_values(scope: Scope) -> dict[str, str]:
-    """Return a path's parameters under its route's template, so that only requests to one route can conflict."""
-    values = scope.get("path_params")
-    return {get_matched_route(scope).path: ascii(sorted(values.items()))} if values else {}
+def read_url_values(scope: Scope) -> dict[str, str]:
+    """Return a URL's declared parameters under its route's template, so that only requests to one route conflict."""
+    values = {}
+    if path_values := scope.get("path_params"):
+        values[get_matched_route(scope).path] = ascii(sorted(path_values.items()))
+
+    if scope["query_string"]:
+        query = QueryParams(scope["query_string"])
+        for name in _find_counted_names(scope, "query_params") & query.keys():
+            values[f"{get_matched_route(scope).path}?{name}"] = ascii(sorted(query.getlist(name)))
+
+    return values
 
 
 def _read_key_headers(scope: Scope) -> dict[str, str]:
-    routes = [get_matched_route(scope), *scope.get(PROTECTING_ROUTES_KEY, ())]
-    names = {"host"}
-    for route in routes:
-        if hasattr(route, "dependant"):
-            names.update(_iter_counted_names(route.dependant))
+    names = {"host", *map(str.lower, _find_counted_names(scope, "header_params"))}
 
     headers = Headers(scope=scope)
     sent = {name: ", ".join(values) for name in names if (values := headers.getlist(name))}
@@ -68,21 +75,29 @@ def _read_key_headers(scope: Scope) -> dict[str, str]:
     return sent
 
 
-def _iter_counted_names(dependant: Any, *, is_in_access_rule: bool = False) -> Iterator[str]:
+def _find_counted_names(scope: Scope, place: ParameterPlace) -> set[str]:
+    routes = [get_matched_route(scope), *scope.get(PROTECTING_ROUTES_KEY, ())]
+    dependants = [route.dependant for route in routes if hasattr(route, "dependant")]
+    return {name for dependant in dependants for name in _iter_counted_names(dependant, place)}
+
+
+def _iter_counted_names(
+    dependant: Any, place: ParameterPlace, *, is_in_access_rule: bool = False
+) -> Iterator[str]:
     is_in_access_rule = is_in_access_rule or identifies_caller(dependant.call)
 
-    for parameter in dependant.header_params:
-        for name in map(str.lower, _iter_declared_names(parameter.alias, parameter.field_info)):
-            is_own_credential = is_in_access_rule and name.endswith("key")
+    for parameter in getattr(dependant, place):
+        for name in _iter_declared_names(parameter.alias, parameter.field_info):
+            is_own_credential = is_in_access_rule and name.lower().endswith("key")
             if not (is_own_credential or _may_change_in_retry(name)):
                 yield name
 
     for dependency in dependant.dependencies:
-        yield from _iter_counted_names(dependency, is_in_access_rule=is_in_access_rule)
+        yield from _iter_counted_names(dependency, place, is_in_access_rule=is_in_access_rule)
 
 
 def _iter_declared_names(alias: str, parameter: FieldInfo) -> Iterator[str]:
-    """Yield the headers that a `Header()` parameter reads. If it is a model, each field is a header."""
+    """Yield the names that a `Header()` or `Query()` parameter reads. If it is a model, each field has one."""
     types = (parameter.annotation, *get_args(parameter.annotation))
     models = [cls for cls in types if isinstance(cls, type) and issubclass(cls, BaseModel)]
     if not models:
@@ -101,7 +116,7 @@ def _list_aliases(field: FieldInfo) -> list[str]:
 
 @lru_cache(maxsize=MAX_CACHED_NAMES)
 def _may_change_in_retry(name: str) -> bool:
-    name = name.replace("_", "-")
+    name = name.lower().replace("_", "-")
     words = f"-{name}-"
 
     is_credential = any(words.endswith(f"-{ending}-") for ending in CREDENTIAL_ENDINGS)

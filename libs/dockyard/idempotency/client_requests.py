@@ -32,11 +32,11 @@ def with_client_request(
 def current_circumstances(key: str, *, is_decided_by_values: bool = False) -> Circumstances:
     """Return the digests of the current request's host, declared headers and scopes.
 
-    The parameters of its path count only for the client's own key. The application may use one key for many paths.
+    The parameters of its URL count only for the client's own key. The application may use one key for many URLs.
     """
     request = current_request()
     scopes = request.caller.scopes if request.caller else ()
-    path_values = key.path_values if isinstance(key, ClientKey) else {}
+    url_values = key.url_values if isinstance(key, ClientKey) else {}
 
-    headers = {**request.read_key_headers(), **path_values}
+    headers = {**request.read_key_headers(), **url_values}
     return Circumstances.of(headers, scopes, is_decided_by_values=is_decided_by_values)

@@ -3,7 +3,7 @@
 A fingerprint has a digest of what the request means, which ignores the order of fields, keys and sets, and the fields
 that have their default. For a key from an `Idempotency-Key` header it also has a digest of the HTTP request, which is
 the same in every release. Requests are the same if either digest is, and their circumstances do not conflict: the host,
-the path's parameters, the declared headers and the caller's scopes. See ADR 4.
+the URL's parameters, the declared headers and the caller's scopes. See ADR 4.
 """
 
 import dataclasses
@@ -43,7 +43,7 @@ class Circumstances(msgspec.Struct, frozen=True, array_like=True):
     """Short digests of what may select a tenant besides the request's content. This is stored: only append fields.
 
     Attributes:
-        headers: The values of the host's name, the path's parameters and the declared headers that were sent, by name.
+        headers: The values of the host's name, the URL's parameters and the declared headers that were sent, by name.
         scopes: The caller's scopes.
         is_decided_by_values: True if requests with equal values are the same, whatever their headers and scopes.
     """

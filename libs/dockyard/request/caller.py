@@ -48,11 +48,11 @@ class ClientKey(str):
     """An idempotency key that knows the HTTP request which carried it.
 
     Attributes:
-        http_digest: The SHA-256 digest of the request's method, path, query and body.
-        path_values: The values of the path's parameters, under the template of the route.
+        http_digest: The SHA-256 digest of the request's method, path, query and body. Empty for a form or an upload.
+        url_values: The values of the declared parameters of the path and the query, under the template of the route.
         first_uses: For each operation that has been given this key, the fingerprint of the first request.
     """
 
     http_digest: bytes
-    path_values: dict[str, str]
+    url_values: dict[str, str]
     first_uses: dict[str, bytes]

@@ -175,6 +175,13 @@ async def post_invoice(key: IdempotencyKey) -> Receipt:
     return await pay(Fee(), key=key)
 
 
+async def select_shop(shop: str = "", wait_seconds: int = 0, access_token: str = "") -> None:
+    pass
+
+
+service.app.post("/by-query", dependencies=[USERS, Depends(select_shop)])(post_plain)
+
+
 class Servicer:
     def __getattr__(self, name: str) -> Any:
         return self.GetOrder
@@ -269,6 +276,21 @@ async def test_a_tenant_in_the_path_counts(billing) -> None:
     assert await send(billing, "/north/invoices") == first
     assert await send(billing, "/v2/north/invoices") == first
     assert await send(billing, "/south/invoices", key="other") not in {first, REUSED}
+
+
+async def test_a_tenant_in_the_path_of_an_upload_counts(billing) -> None:
+    first = await send(billing, "/north/invoices", content_type="text/csv")
+
+    assert await send(billing, "/south/invoices", content_type="text/csv") == REUSED
+    assert await send(billing, "/north/invoices", content_type="text/csv") == first != REUSED
+
+
+async def test_a_tenant_in_the_query_counts(billing) -> None:
+    first = await send(billing, "/by-query?shop=north&wait_seconds=1&access_token=a&undeclared=1")
+
+    assert await send(billing, "/by-query?shop=south") == REUSED
+    retry = await send(billing, "/by-query?wait_seconds=2&access_token=b&undeclared=2&shop=north")
+    assert retry == first != REUSED
 
 
 async def test_the_key_of_an_access_rule_is_a_credential(billing) -> None:
