@@ -88,7 +88,7 @@ MUTANTS = (
     Mutant(
         "queued events are claimed without lanes",
         "libs/dockyard/jobs/queue.py",
-        "running + row_number() OVER (PARTITION BY is_retry ORDER BY due_at, id), due_at, id",
+        "running + place, due_at, id",
         "due_at, id",
         (f"{EVENT_TESTS}::test_a_backlog_leaves_slots_for_the_other_lane[first attempts]",),
     ),
