@@ -21,7 +21,7 @@ from dockyard.errors import (
     UnavailableError,
 )
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
-from dockyard.eventsourcing.loading import restore
+from dockyard.eventsourcing.loading import HISTORY_UNREADABLE, replay_in_pages
 from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
 from dockyard.eventsourcing.store import PostgresEventStore
 from dockyard.eventsourcing.watching import RECENT_SECONDS
@@ -276,11 +276,14 @@ class Eraser:
 
 async def _check_readable(connection: Connection, cls: type[Aggregate], ids: list[str]) -> None:
     """Raise if the erased events cannot be replayed. The rollback then keeps the aggregate readable."""
-    streams = await PostgresEventStore(connection).load(definition_of(cls).name, ids)
-    for events in streams.values():
+    store = PostgresEventStore(connection)
+    for aggregate_id in ids:
         try:
-            restore(cls, events)
+            await replay_in_pages(store, cls(aggregate_id))
         except UnavailableError as error:
+            if error.code != HISTORY_UNREADABLE:
+                raise
+
             cause = type(error.__cause__).__name__
             raise _waiting_for(
                 f"a release in which {cls.__name__} accepts None for erased fields ({cause})"

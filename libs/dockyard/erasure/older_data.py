@@ -15,8 +15,10 @@ from dockyard.db.batch_sql import bigint_arrays, text_arrays
 from dockyard.db.connection import Connection
 from dockyard.eventsourcing.events import EventCodec
 from dockyard.eventsourcing.position import SELECT_WATERMARK
+from dockyard.eventsourcing.store import MAX_PAGE_BYTES
 from dockyard.personal_data import PersonalValue, find_values, marked_fields
 
+# A page also ends with the row at which it reaches `MAX_PAGE_BYTES`.
 EVENTS_PER_PAGE = 1000
 SAGAS_PER_PAGE = 5000
 
@@ -32,11 +34,20 @@ SAVE_PROGRESS = text(
 FORGET_SAGA_PROGRESS = text(
     "DELETE FROM dockyard.personal_data_searches WHERE marks LIKE 'sagas %'"
 )
+_MARKED_EVENTS = """
+    dockyard.events WHERE sequence > :after AND sequence <= :last AND stream_type || ' ' || type = ANY(:types)
+"""
+# Reads no event behind the one that it returns.
+SELECT_END_OF_FULL_PAGE = text(
+    f"""
+    SELECT sequence FROM (
+        SELECT sequence, sum(octet_length(data::text)) OVER (ORDER BY sequence ROWS UNBOUNDED PRECEDING) AS bytes
+          FROM {_MARKED_EVENTS}) AS measured
+     WHERE bytes >= :max_bytes ORDER BY sequence LIMIT 1
+    """  # noqa: S608  (a constant)
+).bindparams(*text_arrays("types"))
 SELECT_EVENTS = text(
-    """
-    SELECT sequence, stream_type, stream_id, type, schema_version, data::text FROM dockyard.events
-     WHERE sequence > :after AND sequence <= :last AND stream_type || ' ' || type = ANY(:types)
-    """
+    f"SELECT sequence, stream_type, stream_id, type, schema_version, data::text FROM {_MARKED_EVENTS}"  # noqa: S608
 ).bindparams(*text_arrays("types"))
 # The value stays in the event, so the row needs only one that is not NULL.
 INSERT_VALUES = text(
@@ -48,12 +59,21 @@ INSERT_VALUES = text(
     """
 ).bindparams(*bigint_arrays("sequences"), *text_arrays("subjects", "paths"))
 # Does what the end of a saga would have done, had it started with these sensitive fields. `:fields` has them by name.
+# Only the inputs that it rewrites count as bytes.
 UPDATE_SAGAS = text(
     """
-    WITH page AS (
-        SELECT saga_id, ARRAY(SELECT jsonb_array_elements_text(marks -> saga)) COLLATE "C" AS fields
+    WITH candidates AS (
+        SELECT saga_id, sensitive, input,
+               ARRAY(SELECT jsonb_array_elements_text(marks -> saga)) COLLATE "C" AS fields
           FROM dockyard.sagas, CAST(CAST(:fields AS text) AS jsonb) AS marks
          WHERE saga_id > :after ORDER BY saga_id LIMIT :limit
+    ), cut AS MATERIALIZED (
+        SELECT saga_id FROM (
+            SELECT saga_id, sum(octet_length(input::text)) OVER (ORDER BY saga_id ROWS UNBOUNDED PRECEDING) AS bytes
+              FROM candidates WHERE NOT sensitive @> fields) AS measured
+         WHERE bytes >= :max_bytes ORDER BY saga_id LIMIT 1
+    ), page AS (
+        SELECT saga_id, fields FROM candidates WHERE saga_id <= ALL (TABLE cut)
     ), updated AS (
         UPDATE dockyard.sagas SET sensitive = sensitive || fields,
                          input = CASE status WHEN 'ended' THEN input - fields ELSE input END,
@@ -65,7 +85,7 @@ UPDATE_SAGAS = text(
          WHERE saga_id IN (SELECT saga_id FROM updated WHERE status = 'ended')
            AND entry->>'type' IN ('ItemsDecided', 'StepPending')
     )
-    SELECT max(saga_id), count(*) FROM page
+    SELECT max(saga_id), count(*) = :limit OR EXISTS (TABLE cut) FROM page
     """
 )
 
@@ -94,9 +114,11 @@ async def search_events(connection: Connection, aggregates: Mapping[str, EventCo
     settled, _ = rows.one()
     last = max(after, min(after + EVENTS_PER_PAGE, settled))
 
-    events = await connection.execute(
-        SELECT_EVENTS, {"after": after, "last": last, "types": list(marks)}
-    )
+    page = {"after": after, "last": last, "types": list(marks)}
+    cut = await connection.scalar(SELECT_END_OF_FULL_PAGE, page | {"max_bytes": MAX_PAGE_BYTES})
+    last = cut or last
+
+    events = await connection.execute(SELECT_EVENTS, page | {"last": last})
     found = [
         (sequence, value)
         for sequence, aggregate, *event in events
@@ -143,12 +165,13 @@ async def search_sagas(connection: Connection, fields: Mapping[str, Sequence[str
         "fields": msgspec.json.encode(fields).decode(),
         "after": after,
         "limit": SAGAS_PER_PAGE,
+        "max_bytes": MAX_PAGE_BYTES,
     }
     rows = await connection.execute(UPDATE_SAGAS, values)
-    last, count = rows.one()
+    last, is_full = rows.one()
 
     await connection.execute(SAVE_PROGRESS, progress | {"reached": last or after})
-    return bool(count == SAGAS_PER_PAGE)
+    return bool(is_full)
 
 
 async def restart_saga_search(context: FrameworkContext) -> None:

@@ -15,11 +15,13 @@ from sqlalchemy import LargeBinary, bindparam, text
 from dockyard.db.batch_sql import text_arrays
 from dockyard.db.database import Database
 from dockyard.errors import InvalidRequestError
+from dockyard.eventsourcing.store import MAX_PAGE_BYTES
 from dockyard.messaging.event_queue import SUBJECT_SQL, TYPE_SQL
 from dockyard.payload_notes import Noted
 from dockyard.payloads import codec_for
 from dockyard.personal_data import clear_values, find_values
 
+# A page also ends with the row at which it reaches `MAX_PAGE_BYTES`.
 PAGE_SIZE = 200
 
 
@@ -123,10 +125,13 @@ async def _find_candidates(
 
     while True:
         query = f"""
-            SELECT * FROM ({table.rows}) AS work
-             WHERE type = ANY(:types) AND (key = :subject OR position(:needle IN data) > 0)
-                   {"AND id > :after" if "after" in values else ""}
-             ORDER BY id LIMIT {PAGE_SIZE}
+            SELECT * FROM (
+                SELECT *, sum(octet_length(data)) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS total_bytes
+                  FROM ({table.rows}) AS work
+                 WHERE type = ANY(:types) AND (key = :subject OR position(:needle IN data) > 0)
+                       {"AND id > :after" if "after" in values else ""}
+                 ORDER BY id LIMIT {PAGE_SIZE}) AS measured
+             WHERE total_bytes - octet_length(data) < {MAX_PAGE_BYTES} ORDER BY id
         """  # noqa: S608  (constants)
         statement = text(query).bindparams(
             *text_arrays("types"), bindparam("needle", type_=LargeBinary)
@@ -137,7 +142,7 @@ async def _find_candidates(
         for row in rows:
             yield row
 
-        if len(rows) < PAGE_SIZE:
+        if not rows or (len(rows) < PAGE_SIZE and rows[-1].total_bytes < MAX_PAGE_BYTES):
             return
         values["after"] = rows[-1].id
 
