@@ -5,7 +5,7 @@ needed. The same models are the REST response, and what a coordinator decodes fr
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Annotated, Any
@@ -14,6 +14,7 @@ from fastapi import APIRouter
 from pydantic import Field
 from sqlalchemy import text
 
+from dockyard.auth.identity import is_restricted_operator
 from dockyard.auth.routes import READING_OPERATORS
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.db.connection import Rows
@@ -401,6 +402,18 @@ def _to_repair_event(
     )
 
 
+def trail_for_caller(trail: AuditTrail) -> AuditTrail:
+    """Return an audit trail without its commands' results, unless the caller may see what users have written."""
+    if not is_restricted_operator():
+        return trail
+
+    events = [
+        replace(event, detail="") if event.outcome is TrailOutcome.APPLIED else event
+        for event in trail.events
+    ]
+    return replace(trail, events=events)
+
+
 def trail_to_proto(trail: AuditTrail) -> participant_pb2.Trail:
     """Convert a distributed transaction's audit trail to its protobuf message.
 
@@ -483,7 +496,7 @@ def trail_router(get_context: Callable[[], FrameworkContext]) -> APIRouter:
     @router.get("/transactions/{transaction_id:path}/trail", dependencies=READING_OPERATORS)
     async def get_trail(transaction_id: TransactionId) -> AuditTrail:
         """Get what this service did for a distributed transaction, including how long it held or locked resources."""
-        return await read_trail(get_context(), transaction_id)
+        return trail_for_caller(await read_trail(get_context(), transaction_id))
 
     return router
 

@@ -9,6 +9,7 @@ from dockyard.admin.choreography_timeline import (
     ADMIN_STATUSES,
     build_timeline,
     credit_reactions,
+    hide_event_details,
     summarise,
 )
 from dockyard.admin.repair_rules import OPERATOR_ABORT, concurrent_update_error
@@ -22,6 +23,7 @@ from dockyard.admin.types import (
     OperatorRequest,
     Timeline,
 )
+from dockyard.auth.identity import is_restricted_operator
 from dockyard.choreography.tracked_rows import PARKED, lock
 from dockyard.choreography.tracker import ChoreographyTracker
 from dockyard.context.framework_context import FrameworkContext
@@ -131,7 +133,8 @@ class ChoreographySource:
 
         events = await self._fetch(SELECT_EVENTS, {"id": transaction_id})
         choreography = self._trackers[row.kind].choreography
-        return build_timeline(self._context.name, choreography, row, events, own)
+        timeline = build_timeline(self._context.name, choreography, row, events, own)
+        return hide_event_details(timeline) if is_restricted_operator() else timeline
 
     def add_reactions(self, timeline: Timeline, trails: Trails) -> Timeline:
         """Credit the events in a result of `get_timeline` to the participants. Only a tracked one has steps."""

@@ -75,6 +75,15 @@ def build_timeline(
     )
 
 
+def hide_event_details(timeline: Timeline) -> Timeline:
+    """Return a timeline without what `describe` has taken from the events, which may have a user's own text."""
+    entries = [
+        replace(entry, detail="") if entry.description.startswith(RECEIVED) else entry
+        for entry in timeline.entries
+    ]
+    return replace(timeline, entries=tuple(entries))
+
+
 def _describe_wait(row: Row) -> str:
     if row.status == WAITING:
         return f"{row.waits_for} until {format_time(row.deadline_at)}"

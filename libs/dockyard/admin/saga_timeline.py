@@ -37,8 +37,10 @@ from dockyard.saga.declaration.selection import apply_saga_id, apply_selections
 from dockyard.saga.log.entries import (
     AnyLogEntry,
     CancelRequested,
+    DefaultUsed,
     FaultKind,
     Skipped,
+    StepDone,
     StepFailed,
     StepPending,
     StepRejected,
@@ -165,6 +167,17 @@ def hide_abort_message(stored: StoredSaga) -> StoredSaga:
         if isinstance(entry, StepRejected | UndoDecided) and entry.message in messages:
             return structs.replace(entry, message="")
         return entry
+
+    records = [structs.replace(record, entry=hide(record.entry)) for record in stored.records]
+    return structs.replace(stored, records=records)
+
+
+def hide_results(stored: StoredSaga) -> StoredSaga:
+    """Return a saga without its steps' results and its signals, which may have a user's own text."""
+
+    def hide(entry: AnyLogEntry) -> AnyLogEntry:
+        has_result = isinstance(entry, StepDone | UndoDone | DefaultUsed)
+        return structs.replace(entry, result=None) if has_result else entry
 
     records = [structs.replace(record, entry=hide(record.entry)) for record in stored.records]
     return structs.replace(stored, records=records)

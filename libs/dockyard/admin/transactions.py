@@ -16,7 +16,7 @@ from sqlalchemy import text
 
 from dockyard.admin import repair_rules as rules
 from dockyard.admin import signals
-from dockyard.admin.audit_trail import AuditTrail, read_trail, trail_from_proto
+from dockyard.admin.audit_trail import AuditTrail, read_trail, trail_for_caller, trail_from_proto
 from dockyard.admin.choreographies import ChoreographySource
 from dockyard.admin.repair_rules import ExpectedEffect
 from dockyard.admin.saga_timeline import (
@@ -24,6 +24,7 @@ from dockyard.admin.saga_timeline import (
     build_timeline,
     describe_progress,
     hide_abort_message,
+    hide_results,
     summarise,
 )
 from dockyard.admin.timeline_entries import Trails, count_outside_failures, mark_undone_effects
@@ -356,6 +357,8 @@ class DistributedTransactionAdmin:
             (stored, SagaTarget.of(saga, stored).saga.plan if saga else None)
             for stored, saga in sagas
         ]
+        if is_restricted_operator():
+            plans = [(hide_results(stored), plan) for stored, plan in plans]
         timeline = build_timeline(context.name, own, plans, trails, context.clock.now())
 
         steps = mark_undone_effects(timeline.steps, trails)
@@ -626,14 +629,14 @@ class DistributedTransactionAdmin:
         async def fetch(participant: str) -> AuditTrail | DockyardError:
             try:
                 if participant == self._context.name:
-                    return await read_trail(self._context, transaction_id)
+                    return trail_for_caller(await read_trail(self._context, transaction_id))
 
                 client = self._context.grpc_client(participant)
                 stub = client.stub(participant_pb2_grpc.ParticipantServiceStub)
                 response = await client.read(stub.GetTrail, request, timeout_seconds)
             except DockyardError as error:
                 return error
-            return trail_from_proto(transaction_id, response.trail)
+            return trail_for_caller(trail_from_proto(transaction_id, response.trail))
 
         async with asyncio.TaskGroup() as group:
             tasks = {
@@ -852,7 +855,11 @@ def _fingerprint(request: OperatorRequest) -> bytes:
 
 def _to_action(columns: list[Any]) -> OperatorAction:
     action = OperatorAction(*columns)
-    return replace(action, action_type=OperatorActionType(action.action_type))
+    action_type = OperatorActionType(action.action_type)
+
+    # The evidence of a signal is its JSON.
+    is_hidden = action_type is OperatorActionType.SIGNAL and is_restricted_operator()
+    return replace(action, action_type=action_type, evidence="" if is_hidden else action.evidence)
 
 
 def _log_action(message: str, action: OperatorAction) -> None:

@@ -18,7 +18,7 @@ OPERATOR = "operator"
 OPERATOR_READ = "operator:read"
 """The scope of the admin API's queries."""
 OPERATOR_EVENTS = "operator:events"
-"""The scope for reading the events and states of aggregates, and the messages of aborts.
+"""The scope for reading the events and states of aggregates, results, signals and the messages of aborts.
 
 They may contain personal data.
 """
