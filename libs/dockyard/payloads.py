@@ -31,8 +31,8 @@ from dockyard.payload_notes import (
     write_note,
 )
 from dockyard.payload_types import check_payload_type, field_values, is_model, is_pydantic
-from dockyard.personal_data import find_marks, marked_keys
-from dockyard.redaction import redact
+from dockyard.personal_data import find_marks, marked_fields, marked_keys, require_subjects
+from dockyard.redaction import redact, redact_code
 
 # The limit for one encoded request, result or event. Unrelated payloads share messages, batches and transactions.
 MAX_PAYLOAD_BYTES = 256 * 1024
@@ -187,6 +187,11 @@ class Codec[T]:
         """Raise `TypeError` if a value has another type."""
         if not isinstance(value, self.type):
             raise TypeError(f"expected {self.name}, got {type(value).__name__}")
+
+    def check_subjects(self, value: T, default_subject: str, name: str) -> None:
+        """Raise `TypeError` if a value has personal data that no erasure would find. See `require_subjects`."""
+        if marked_fields(self.type):
+            require_subjects(self.type, self.to_json(value), default_subject, name)
 
     @cached_property
     def _pydantic(self) -> pydantic.TypeAdapter[Any] | None:
@@ -436,6 +441,11 @@ def describe_exception(error: BaseException) -> str:
     """Return an exception's type and text for a stored record, without personal data or what libraries quote."""
     text = VALIDATED_INPUT.sub("", hide_quoted_values(str(error)))
     return f"{type(error).__name__}: {redact(text, error)}"
+
+
+def describe_code(error: DockyardError) -> str:
+    """Return an error's code for a stored record, without personal data."""
+    return to_safe_text(redact_code(error.code, error))
 
 
 def describe_message(error: DockyardError) -> str:

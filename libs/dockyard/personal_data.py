@@ -66,6 +66,7 @@ class Personal:
     Args:
         subject: The field of the same class that identifies the person: a `str`, `int` or `UUID`. By default the
             subject is the id of the aggregate, the key of the message or timer, or the id of the transaction.
+            A value without a subject is refused, as in a message or timer that was given no key.
     """
 
     subject: str = ""
@@ -170,15 +171,37 @@ def refuse_personal_data(payload_type: type, name: str) -> None:
 
 def find_values(payload_type: type, data: Any, default_subject: str) -> list[PersonalValue]:
     """Return the values of the marked fields in the JSON form of a payload, except those that are null."""
-    found = []
-    for (*outer, key), subject_key in marked_fields(payload_type):
-        for path, owner in _follow(data, outer, ()):
-            if isinstance(owner, dict) and key is not None and owner.get(key) is not None:
-                subject = owner.get(subject_key) if subject_key else default_subject
-                subject_id = None if subject is None else str(subject)
-                found.append(PersonalValue(subject_id, (*path, key), owner[key]))
+    return [
+        value
+        for field in marked_fields(payload_type)
+        for value in _find_field_values(field, data, default_subject)
+    ]
 
-    return found
+
+def require_subjects(payload_type: type, data: Any, default_subject: str, name: str) -> None:
+    """Refuse the JSON form of a payload that has a marked value which no erasure would find.
+
+    Args:
+        payload_type: The payload's class.
+        data: Its JSON form.
+        default_subject: The subject of a mark without `subject=`, or "" if the payload has no key of its own.
+        name: Names the payload in the error, such as "the event TripRequested".
+
+    Raises:
+        TypeError: If a value's subject is empty, or has a NUL character, which an erasure refuses.
+    """
+    for field in marked_fields(payload_type):
+        values = _find_field_values(field, data, default_subject)
+        if all(value.subject and "\0" not in value.subject for value in values):
+            continue
+
+        if field.subject_key:
+            remedy = f"its subject `{field.subject_key}` must not be empty, or have a NUL character"
+        else:
+            remedy = "pass the person's id as `key`, or name its field with `Personal(subject=...)`"
+        raise TypeError(
+            f"no erasure could find the personal data in `{field.path[-1]}` of {name}: {remedy}"
+        )
 
 
 def clear_values(payload: Any, values: Sequence[PersonalValue]) -> None:
@@ -193,6 +216,17 @@ def clear_values(payload: Any, values: Sequence[PersonalValue]) -> None:
             owner.ClearField(str(key))
         else:
             owner[key] = None
+
+
+def _find_field_values(
+    field: MarkedField, data: Any, default_subject: str
+) -> Iterator[PersonalValue]:
+    *outer, key = field.path
+    for path, owner in _follow(data, outer, ()):
+        if isinstance(owner, dict) and key is not None and owner.get(key) is not None:
+            subject = owner.get(field.subject_key) if field.subject_key else default_subject
+            subject_id = None if subject is None else str(subject)
+            yield PersonalValue(subject_id, (*path, key), owner[key])
 
 
 def _follow(

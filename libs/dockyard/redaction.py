@@ -33,6 +33,8 @@ MIN_SUBSTRING_LENGTH = 8
 # Only ASCII continues a word, because other scripts may have no spaces. The `n` of an escaped line break does not.
 WORD_START = r"(?:(?<![A-Za-z0-9])|(?<=\\[nrt]))"
 WORD_END = r"(?![A-Za-z0-9])"
+# What may be a part of an ordinary error code: words in one case, with at most three digits, as in `http-404`.
+CODE_WORDS = re.compile(r"(?!(?:\D*\d){4})(?:[a-z0-9_-]+|[A-Z0-9_-]+)")
 
 # An application may raise one error object again and again.
 MAX_NOTES = 8
@@ -62,15 +64,36 @@ def redact(text: object, *sources: object) -> str:
         *sources: Payloads, containers of payloads, or errors that were passed to `note_payloads`.
     """
     text = str(text)
+    pattern = _find_pattern(text, sources)
+    return re.sub(pattern, PLACEHOLDER, text) if pattern else text
+
+
+def redact_code(code: str, *sources: object) -> str:
+    """Return an error's code without the values of marked fields, except those that look like the words of a code.
+
+    Programs branch on codes, so a customer with the name "Card" must not change `card-declined` or `CardDeclined`.
+    """
+    if CODE_WORDS.fullmatch(code) or (code.isascii() and code.isalpha()):
+        return code
+
+    def replace(match: re.Match[str]) -> str:
+        return match[0] if CODE_WORDS.fullmatch(match[0]) else PLACEHOLDER
+
+    pattern = _find_pattern(code, sources)
+    return re.sub(pattern, replace, code) if pattern else code
+
+
+def _find_pattern(text: str, sources: object) -> str:
+    """Return a regular expression for the marked values that a text may have, or "" if it has none."""
     spellings = {spelling for value in _find_marked(sources) for spelling in _spell(value)}
     folded = _fold(text)
     found = [item for item in spellings if _fold(item) in folded]
     if not found:
-        return text
+        return ""
 
     # The placeholder replaces itself, so that a text can be redacted twice.
     longest_first = sorted({*found, PLACEHOLDER}, key=len, reverse=True)
-    return re.sub("|".join(map(_to_pattern, longest_first)), PLACEHOLDER, text)
+    return "|".join(map(_to_pattern, longest_first))
 
 
 @singledispatch

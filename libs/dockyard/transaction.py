@@ -140,6 +140,7 @@ class Transaction:
         Raises:
             ValueError: If the topic or the event type is not declared, or the key is empty. A block, and a command
                 that was called with `key=None`, have no `id`, and must pass a key.
+            TypeError: If a field that is marked as `Personal` has a value, but no subject.
             InvalidRequestError: If the encoded event is over 256 KiB, or the key is over 1,024 bytes.
         """
         topic.refuse_if_choreographed()
@@ -175,7 +176,8 @@ class Transaction:
 
         Raises:
             ValueError: If the command is not declared, or the time is missing or over 100 years away.
-            TypeError: If the request cannot be stored as the type with which the command annotates it.
+            TypeError: If the request cannot be stored as the type with which the command annotates it, or if a field
+                that is marked as `Personal` has a value, but no subject.
             InvalidRequestError: If the encoded request is over 256 KiB, or the key is over 1,024 bytes.
         """
         key = self.new_id(TIMER_ID_PREFIX) if key is None else key

@@ -40,7 +40,7 @@ from dockyard.messaging.redis_streams import RedisStreamsBroker
 from dockyard.messaging.subscriptions import ReceivedEvent
 from dockyard.payloads import Codec, codec_for, to_safe_text
 from dockyard.personal_data import marked_fields
-from dockyard.redaction import redact
+from dockyard.redaction import redact, redact_code
 from dockyard.saga.declaration.run import Failure, to_abort_failure
 from dockyard.saga.log.entries import WAIT_TIMED_OUT
 from dockyard.saga.steps.undo_other_saga import success_events
@@ -200,7 +200,8 @@ class ChoreographyTracker:
         Raises:
             NotFoundError: If no earlier transaction has started such a flow.
         """
-        failure = to_abort_failure(code, redact(message, tx.unit.payloads))
+        payloads = tx.unit.payloads
+        failure = to_abort_failure(redact_code(code, payloads), redact(message, payloads))
         tx = _for_flow(tx, flow_id)
 
         row = await sql.lock(tx.connection, self.kind, flow_id)

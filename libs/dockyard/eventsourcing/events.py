@@ -25,7 +25,13 @@ from dockyard.payload_notes import (
     with_note,
 )
 from dockyard.payloads import Codec, contains_nul
-from dockyard.personal_data import MAX_KEY_BYTES, PersonalValue, clear_values, find_values
+from dockyard.personal_data import (
+    MAX_KEY_BYTES,
+    PersonalValue,
+    clear_values,
+    find_values,
+    require_subjects,
+)
 
 # Domain modules load no OpenTelemetry.
 lazy from dockyard.telemetry.tracing import parse_trace_id
@@ -149,10 +155,7 @@ class EventCodec:
         if not personal:
             return EncodedEvent(schema, full, full, (), next(_recording_order))
 
-        if not all(value.subject for value in personal):
-            raise TypeError(
-                f"the event {schema.name} has personal data, so the field of its subject must not be empty"
-            )
+        require_subjects(codec.type, data, aggregate_id, f"the event {schema.name}")
         if not all(value.is_indexable for value in personal):
             raise InvalidRequestError(
                 f"a subject in {schema.name} and its path may have at most {MAX_KEY_BYTES} bytes"

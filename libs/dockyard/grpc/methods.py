@@ -52,6 +52,7 @@ from dockyard.telemetry.tracing import (
     add_error_event,
     current_ids,
     mark_failed,
+    redact_error,
     tracer,
     unsampled_trace,
     use_context,
@@ -331,8 +332,9 @@ async def _abort(method: str, context: ServicerContext, error: BaseException) ->
         )
 
     status = to_rich_status(error)
-    add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
-    _record_status(method, code_pb2.Code.Name(status.code), error.message)
+    error_code, message = redact_error(error)
+    add_error_event(trace.get_current_span(), names.REJECTED, error_code, message)
+    _record_status(method, code_pb2.Code.Name(status.code), message)
 
     try:
         grpc_status = _with_pushback(rpc_status.to_status(status), get_retry_after(error))

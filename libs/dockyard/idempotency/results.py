@@ -37,7 +37,13 @@ from dockyard.idempotency.barrier import (
 )
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
 from dockyard.payload_notes import Payload, split_note, with_note
-from dockyard.payloads import Codec, check_size, describe_details, describe_message, to_safe_text
+from dockyard.payloads import (
+    Codec,
+    check_size,
+    describe_code,
+    describe_details,
+    describe_message,
+)
 from dockyard.redaction import note_payloads
 from dockyard.request.metadata import FailedAttempt
 
@@ -207,7 +213,7 @@ def encode_result[T](name: str, result: T, codec: Codec[T]) -> StoredResult:
 
 def to_stored(rejection: DockyardError) -> StoredResult:
     """Convert a rejection to its stored form."""
-    code = to_safe_text(rejection.code)
+    code = describe_code(rejection)
     return StoredResult(None, code, describe_message(rejection), describe_details(rejection))
 
 

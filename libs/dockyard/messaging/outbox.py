@@ -65,7 +65,7 @@ class Publisher:
                 "declare it with `service.publishes(topic)`"
             )
 
-        data, note = encode_event(topic, event, key)
+        data, note = encode_event(topic, event, key, is_unkeyed=is_unkeyed)
         topic.check_publisher(context.name, type(event))
         envelope = OutgoingEvent(
             id=context.ids.new(UNKEYED_EVENT_ID_PREFIX if is_unkeyed else EVENT_ID_PREFIX),
@@ -151,7 +151,9 @@ def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[o
     }
 
 
-def encode_event(topic: Topic, event: object, key: str) -> tuple[bytes, str]:
+def encode_event(
+    topic: Topic, event: object, key: str, *, is_unkeyed: bool = False
+) -> tuple[bytes, str]:
     """Check a new event and its key, and return the event's bytes and note. Raises as `Transaction.publish` does."""
     if not key:
         raise ValueError(
@@ -161,4 +163,5 @@ def encode_event(topic: Topic, event: object, key: str) -> tuple[bytes, str]:
 
     codec = topic.codec(type(event))
     data, note = split_note(codec.pack(event))
+    codec.check_subjects(event, "" if is_unkeyed else key, f"the event {codec.name}")
     return check_size(data, f"the event {codec.name} with key {key!r}"), note

@@ -37,7 +37,12 @@ from dockyard.participant.action import Action
 from dockyard.participant.action_command import OPERATIONS_FROM_PROTO, ActionCommand, name_span
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payload_notes import Payload, split_note, with_note
-from dockyard.payloads import check_size, describe_details, describe_message, to_safe_text
+from dockyard.payloads import (
+    check_size,
+    describe_code,
+    describe_details,
+    describe_message,
+)
 from dockyard.request.metadata import (
     Priority,
     RequestMetadata,
@@ -375,7 +380,7 @@ def _error_result(error: DockyardError) -> participant_pb2.Result:
         case _:
             details = islice(describe_details(error).items(), MAX_DETAILS)
             rejection = participant_pb2.Rejection(
-                code=to_safe_text(error.code),
+                code=describe_code(error),
                 message=describe_message(error),
                 details=dict(details),
             )
@@ -397,7 +402,7 @@ def _fault_result(
     seconds = error.retry_after_seconds or 0
     fault = participant_pb2.Fault(
         kind=kind,
-        code=to_safe_text(error.code),
+        code=describe_code(error),
         message=describe_message(error),
         retry_after_ms=ceil_ms(min(seconds, MAX_RETRY_AFTER_SECONDS)) if seconds > 0 else 0,
     )

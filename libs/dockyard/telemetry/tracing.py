@@ -27,7 +27,7 @@ from opentelemetry.util.types import Attributes
 
 from dockyard.errors import DockyardError, InDoubtError, PendingError, UnavailableError
 from dockyard.payloads import hide_quoted_values
-from dockyard.redaction import redact
+from dockyard.redaction import redact, redact_code
 from dockyard.telemetry import names
 
 # Keeps an export of 512 spans below gRPC's 4 MB message limit.
@@ -300,13 +300,18 @@ def record_error(span: Span, error: Exception) -> None:
         span.add_event(names.PENDING)
     elif isinstance(error, UnavailableError | InDoubtError):
         event = names.BREAKER_OPEN if error.code == "breaker-open" else names.ATTEMPT_FAILED
-        add_error_event(span, event, error.code, redact(error.message, error))
+        add_error_event(span, event, *redact_error(error))
     elif isinstance(error, DockyardError):
-        message = redact(error.message, error)
-        add_error_event(span, names.REJECTED, error.code, message)
-        mark_failed(span, error.code, message)
+        code, message = redact_error(error)
+        add_error_event(span, names.REJECTED, code, message)
+        mark_failed(span, code, message)
     else:
         mark_failed(span, type(error).__name__, redact(error, error))
+
+
+def redact_error(error: DockyardError) -> tuple[str, str]:
+    """Return an error's code and message for a span, without personal data."""
+    return redact_code(error.code, error), redact(error.message, error)
 
 
 def add_error_event(span: Span, event: str, code: str, message: str) -> None:

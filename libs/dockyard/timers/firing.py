@@ -16,10 +16,11 @@ from dockyard.jobs.queue import MAX_FAILURES, JobKind, JobQueue
 from dockyard.jobs.retry_rule import RetryPolicy
 from dockyard.jobs.table import Job, JobReplacement, begin_jobs, replace_job
 from dockyard.payload_notes import with_note
+from dockyard.redaction import redact_code
 from dockyard.telemetry import names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import child_span, restore_context, root_span, use_context
-from dockyard.timers.scheduler import KIND_PREFIX, TIMER_ID_PREFIX, Scheduler, TimerCommand
+from dockyard.timers.scheduler import KIND_PREFIX, Scheduler, TimerCommand, is_generated_key
 from dockyard.transaction import Transaction
 
 RETRY = RetryPolicy(MAX_FAILURES, first_delay_seconds=1.0, max_delay_seconds=30.0)
@@ -85,16 +86,17 @@ def declare_firing(
 
         async def invoke() -> None:
             replace_job(unit, firing.finish)  # Before the handler, which may schedule a successor.
-            is_anonymous = category == "schedule" or jobs[0].key.startswith(f"{TIMER_ID_PREFIX}_")
+            is_anonymous = category == "schedule" or is_generated_key(jobs[0].key)
             tx = Transaction(unit, firing.transaction_id, name, is_anonymous=is_anonymous)
             await firing.handler(tx, firing.argument)
 
         (refusal,) = await invoke_handlers(unit, [Invocation(name, invoke, timeout_seconds)])
         if isinstance(refusal, RejectedError):
             replace_job(unit, firing.finish)
+            code = redact_code(refusal.code, firing.argument)
             log.warning(
                 "timer rejected",
-                extra={"command": name, "key": firing.transaction_id, "code": refusal.code},
+                extra={"command": name, "key": firing.transaction_id, "code": code},
             )
         elif isinstance(refusal, DockyardError):
             raise refusal

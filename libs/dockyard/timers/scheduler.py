@@ -97,7 +97,15 @@ def encode_timer[RequestT](
     """Check a new timer's key and request, and return the request's bytes and note."""
     check_key(key, f"a timer for {command.name}")
     data, note = split_note(command.request_codec.pack(request))
-    return check_size(data, f"the request of a timer for {command.name}"), note
+
+    name = f"the request of a timer for {command.name}"
+    command.request_codec.check_subjects(request, "" if is_generated_key(key) else key, name)
+    return check_size(data, name), note
+
+
+def is_generated_key(key: str) -> bool:
+    """Return whether a timer was scheduled without a key, so that its key names nothing but the timer."""
+    return key.startswith(f"{TIMER_ID_PREFIX}_")
 
 
 def check_due_time(

@@ -57,9 +57,11 @@ SIGNUP = Signup("p1", EMAIL)
 CHECK = Action("club", "check", request=Signup)
 SIGNUPS = Topic("signups", events=[Signup], publishers=["club"], subscribers=["club"])
 ERRORS = {
-    "rejection": lambda email: RejectedError(f"{email} is blocked", details={"email": email}),
-    "refusal": lambda email: NotFoundError(f"{email!r} is unknown"),
-    "doubt": lambda email: InDoubtError(f"no answer for {email}"),
+    "rejection": lambda email: RejectedError(
+        f"{email} is blocked", code=f"bad-{email}", details={"email": email}
+    ),
+    "refusal": lambda email: NotFoundError(f"{email!r} is unknown", code=f"no-{email}"),
+    "doubt": lambda email: InDoubtError(f"no answer for {email}", code=f"lost-{email}"),
     "bug": KeyError,
 }
 
@@ -123,11 +125,24 @@ async def test_only_the_stored_errors_of_a_command_are_redacted(service, url, gr
             with pytest.raises(RejectedError) as rejected:
                 await join([SIGNUP], key="key")
             assert rejected.value.message == f"{PLACEHOLDER} is blocked"
+            assert rejected.value.code == f"bad-{PLACEHOLDER}"
             assert rejected.value.details == {"email": PLACEHOLDER}
 
         with pytest.raises(ConflictError, match=EMAIL):
             await join([Signup("taken", EMAIL)], key="other")
         await check_stored(running, "barrier")
+
+
+@pytest.mark.parametrize("value", ["card", "Card", "declined", "card-declined", "402"])
+async def test_a_value_cannot_change_an_ordinary_code(service, url, value):
+    @service.command()
+    async def pay(tx, request: Signup) -> None:
+        raise RejectedError("no", code="card-declined-402")
+
+    async with run_service(service, url):
+        with pytest.raises(RejectedError) as rejected:
+            await pay(Signup("p1", value), key="key")
+    assert rejected.value.code == "card-declined-402"
 
 
 def declare_step(service, saga, place, fail):
@@ -172,6 +187,7 @@ def declare_step(service, saga, place, fail):
         *(("external action", error) for error in ("rejection", "doubt", "pending")),
         ("external step", "rejection"),
         ("compensation", "bug"),
+        ("compensation", "rejection"),
         ("request function", "bug"),
         ("condition", "rejection"),
     ],
@@ -338,7 +354,7 @@ async def test_an_abort_stores_no_value(service, url, source):
 
     @service.command()
     async def withdraw(tx, request: Signup) -> None:
-        await sagas.abort(tx, saga_id, "withdrawn", f"{EMAIL} has withdrawn")
+        await sagas.abort(tx, saga_id, f"withdrawn-{EMAIL}", f"{EMAIL} has withdrawn")
 
     async with run_service(service, url, background_tasks=True) as running:
         async with service.transaction() as tx:

@@ -285,8 +285,7 @@ class CallRecorder:
                 must_wait = is_in_flight and not self._functions.concurrent_attempts
                 return AttemptRunning() if must_wait else call
             case StartCall(kind=CallKind.EXECUTE | CallKind.TRY as kind):
-                request = command.action.request_codec.pack(command.request)
-                return UnfinishedCall(command, kind, request)
+                return _plan_action(command, kind)
             case StartCall(kind=CallKind.CANCEL_IN_DOUBT as kind):
                 # The cancel uses the try's key, so it has the same age.
                 tried = records.calls[Operation.DO]
@@ -508,6 +507,19 @@ async def _load_results(
         command: steps[command.step_key].results.get(command.operation) or NO_EFFECT
         for command in commands
     }
+
+
+def _plan_action(command: ActionCommand, kind: CallKind) -> Progress:
+    """Return an action's first call, which stores its request, or a rejection if no erasure would find that."""
+    codec = command.action.request_codec
+    request = codec.pack(command.request)
+
+    try:
+        name = f"the request of {command.action.name}"
+        codec.check_subjects(command.request, command.transaction_id, name)
+    except TypeError as error:
+        return to_stored(InvalidRequestError(str(error)))
+    return UnfinishedCall(command, kind, request)
 
 
 def _to_outcome(refusal: DockyardError) -> Outcome:

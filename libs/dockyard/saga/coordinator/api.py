@@ -29,7 +29,7 @@ from dockyard.idempotency.barrier import Operation
 from dockyard.participant.action import Action
 from dockyard.participant.termination import CoordinatorDirectory
 from dockyard.process.failpoints import declare_failpoints
-from dockyard.redaction import redact
+from dockyard.redaction import redact, redact_code
 from dockyard.request.metadata import Deadline, current_request
 from dockyard.saga.coordinator.outcome_service import OutcomeService
 from dockyard.saga.coordinator.runtime import CoordinatorRuntime, NewSaga
@@ -185,7 +185,8 @@ class Coordinator:
             NotFoundError: If there is no such saga.
             UnavailableError: If the saga is undecided, and this replica does not declare the steps it started with.
         """
-        failure = to_abort_failure(code, redact(message, tx.unit.payloads))
+        payloads = tx.unit.payloads
+        failure = to_abort_failure(redact_code(code, payloads), redact(message, payloads))
         TRANSACTION_ID.check("saga_id", saga_id)
         return await self._running().runtime.abort(tx, saga_id, failure)
 

@@ -34,8 +34,8 @@ from dockyard.participant.grpc_commands import RPC_ATTRIBUTES
 from dockyard.participant.registered_actions import ParticipantRuntime
 from dockyard.payload_notes import Payload, split_note, with_note
 from dockyard.payloads import MAX_SAGA_VALUE_BYTES, check_size, contains_nul
-from dockyard.personal_data import marked_keys
-from dockyard.redaction import redact
+from dockyard.personal_data import marked_keys, require_subjects
+from dockyard.redaction import redact, redact_code
 from dockyard.saga.coordinator.direct_start import DirectStarter
 from dockyard.saga.coordinator.isolation_detector import IsolationDetector
 from dockyard.saga.coordinator.scheduler import SagaScheduler
@@ -177,7 +177,11 @@ class NewSaga(NamedTuple):
     def of(cls, saga: CompiledSaga, saga_id: str, saga_input: Any, business_key: str) -> NewSaga:
         """Check the input and the key. Raises as `Coordinator.start` does."""
         stored_input = saga.plan.input_codec.pack_json(saga_input, saga.declaration.sensitive)
-        _check_storable(stored_input, f"the input of saga {saga.plan.name}")
+        name = f"the input of saga {saga.plan.name}"
+        _check_storable(stored_input, name)
+
+        data, _ = split_note(stored_input)
+        require_subjects(saga.plan.input_codec.type, data, saga_id, name)
 
         if business_key:
             TRANSACTION_ID.check("business_key", business_key)
@@ -309,7 +313,7 @@ class CoordinatorRuntime:
         if row.decision == Decision.OPEN and row.status != ENDED:
             stored_input = with_note(msgspec.json.decode(row.input), row.note)
             aborted = saga.plan.new_run(saga_id, stored_input, {})
-            failure = Failure(failure.code, redact(failure.message, aborted))
+            failure = Failure(redact_code(failure.code, aborted), redact(failure.message, aborted))
             tx.unit.payloads.append(aborted)
 
             await decisions.record_abort(tx.connection, saga_id, failure)

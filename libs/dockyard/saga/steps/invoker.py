@@ -36,6 +36,7 @@ from dockyard.payloads import (
     MAX_SAGA_VALUE_BYTES,
     check_size,
     contains_nul,
+    describe_code,
     describe_exception,
     describe_message,
     to_safe_text,
@@ -322,7 +323,9 @@ class StepInvoker:
             try:
                 await self._execute(hook, attempt)
             except DockyardError as error:
-                problem = format_error(error.code, f"{hook.name} failed: {describe_message(error)}")
+                problem = format_error(
+                    describe_code(error), f"{hook.name} failed: {describe_message(error)}"
+                )
                 has_timed_out = isinstance(error, HandlerTimeoutError)
                 is_outage = isinstance(error, UnavailableError) and not has_timed_out
                 # Not UNAVAILABLE or QUEUED, which would mean that the pending action needs no compensation.
@@ -353,7 +356,7 @@ class StepInvoker:
 
             had_no_effect = kind in {FaultKind.UNAVAILABLE, FaultKind.QUEUED}
             text = describe_message(error)
-            message = text if had_no_effect else format_error(error.code, text)
+            message = text if had_no_effect else format_error(describe_code(error), text)
             awaits_rollout = may_wait and error.code == UnknownContractError.default_code
             return StepFailed(
                 step.name,
@@ -375,7 +378,7 @@ class StepInvoker:
         except DockyardError as error:
             responded_at = self._responded_at[f"{step.declared_name}.undo"]
             kind = _classify_failure(error, started_at, responded_at)
-            message = to_safe_text(format_error(error.code, describe_message(error)))
+            message = to_safe_text(format_error(describe_code(error), describe_message(error)))
             wait_seconds = requested_wait_seconds(error)
             return UndoFailed(
                 step.name, attempt.number, message, kind, wait_seconds, _is_call_parked(error)
@@ -577,7 +580,7 @@ def _end_wait(step: Step, activity: WaitActivity, rejection: RejectedError) -> A
 
 
 def _to_rejected(step: Step, rejection: RejectedError, *, is_stored: bool) -> StepRejected:
-    code = to_safe_text(rejection.code)
+    code = describe_code(rejection)
     message = describe_message(rejection)
     return StepRejected(step.name, code, message, is_stored)
 

@@ -267,7 +267,8 @@ class Member(Aggregate, events=[Joined]):
 
 
 @pytest.mark.parametrize(
-    ("person_id", "remedy"), [("", "subject must not be empty"), ("strict", "must also be valid")]
+    ("person_id", "remedy"),
+    [("", "`person_id` must not be empty"), ("strict", "must also be valid")],
 )
 def test_an_event_that_could_not_be_erased_is_not_recorded(person_id: str, remedy: str) -> None:
     with pytest.raises(TypeError, match=remedy):

@@ -18,7 +18,7 @@ from pydantic import BaseModel
 
 from dockyard import Personal, RejectedError, mark_personal
 from dockyard.payloads import describe_details, describe_exception, describe_message
-from dockyard.redaction import PLACEHOLDER, note_payloads, redact
+from dockyard.redaction import PLACEHOLDER, note_payloads, redact, redact_code
 
 
 @dataclass(frozen=True)
@@ -114,3 +114,21 @@ def test_an_error_keeps_its_text_and_passes_its_payloads_to_the_errors_that_it_c
     assert "ada" not in describe_message(error), "the cut must leave no part of the value"
     assert describe_details(error) == {PLACEHOLDER: "blocked", "to": PLACEHOLDER}
     assert describe_exception(cause) == f"KeyError: '{PLACEHOLDER}'"
+
+
+@pytest.mark.parametrize(
+    ("value", "code", "expected"),
+    [
+        ("ada@example.org", "bad-ada@example.org", f"bad-{PLACEHOLDER}"),
+        ("030-123-456", "bad-030-123-456", f"bad-{PLACEHOLDER}"),
+        ("Lovelace", "bad-Lovelace", f"bad-{PLACEHOLDER}"),
+        ("Card", "card.declined", "card.declined"),
+        ("Card", "CARD_DECLINED", "CARD_DECLINED"),
+        ("insufficient", "InsufficientFunds", "InsufficientFunds"),
+        ("breaker-open", "breaker-open", "breaker-open"),
+        ("404", "http-404", "http-404"),
+        ("error", "error-40001", "error-40001"),
+    ],
+)
+def test_a_code_keeps_only_ordinary_words(value: str, code: str, expected: str) -> None:
+    assert redact_code(code, Signup("p1", value)) == expected
