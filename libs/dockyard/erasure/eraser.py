@@ -21,7 +21,7 @@ from dockyard.errors import (
     UnavailableError,
 )
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
-from dockyard.eventsourcing.loading import HISTORY_UNREADABLE, replay_in_pages
+from dockyard.eventsourcing.loading import HISTORY_UNREADABLE, replay_pages
 from dockyard.eventsourcing.rebuild import SCHEMA_PREFIX
 from dockyard.eventsourcing.store import PostgresEventStore
 from dockyard.eventsourcing.watching import RECENT_SECONDS
@@ -279,7 +279,7 @@ async def _check_readable(connection: Connection, cls: type[Aggregate], ids: lis
     store = PostgresEventStore(connection)
     for aggregate_id in ids:
         try:
-            await replay_in_pages(store, cls(aggregate_id))
+            await replay_pages(store, cls(aggregate_id))
         except UnavailableError as error:
             if error.code != HISTORY_UNREADABLE:
                 raise

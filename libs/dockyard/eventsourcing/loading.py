@@ -40,7 +40,7 @@ async def load_aggregates[A: Aggregate](
         try:
             aggregate = restore(cls, events, state)
             if has_more:
-                await replay_in_pages(store, aggregate)
+                await replay_pages(store, aggregate)
             loaded[aggregate_id] = aggregate
         except UnavailableError as error:
             if error.code != HISTORY_UNREADABLE:
@@ -69,7 +69,7 @@ async def _load_from_snapshots(
     return streams
 
 
-async def replay_in_pages(store: PostgresEventStore, aggregate: Aggregate) -> None:
+async def replay_pages(store: PostgresEventStore, aggregate: Aggregate) -> None:
     """Apply the rest of a long stream that has no valid snapshot, as after a release.
 
     The time does not count towards a handler's timeout. Otherwise no handler might ever store the next snapshot.
