@@ -61,12 +61,18 @@ class RateLimitDecision:
         return (self.policy.window_us - self.reset_us) // self.policy.interval_us
 
     @property
+    def refill_us(self) -> int:
+        """The time until the rate limit allows the client one more request than `remaining`, in microseconds."""
+        regained_us = (self.policy.window_us - self.reset_us) % self.policy.interval_us
+        return self.policy.interval_us - regained_us
+
+    @property
     def headers(self) -> Mapping[str, str]:
-        """The `RateLimit` and `RateLimit-Policy` response headers (draft-ietf-httpapi-ratelimit-headers)."""
+        """The `RateLimit` and `RateLimit-Policy` response headers (draft-ietf-httpapi-ratelimit-headers-12)."""
         policy = self.policy
-        reset_seconds = math.ceil(self.reset_us / MICROSECONDS_PER_SECOND)
+        refill_seconds = math.ceil(self.refill_us / MICROSECONDS_PER_SECOND)
         return {
-            "RateLimit": f'"{policy.name}";r={self.remaining};t={reset_seconds}',
+            "RateLimit": f'"{policy.name}";a={self.remaining};w={refill_seconds}',
             "RateLimit-Policy": f'"{policy.name}";q={policy.quota};w={policy.window_seconds}',
         }
 

@@ -109,8 +109,8 @@ PLACE_HEADERS = {
     ),
     **_document_header(
         "RateLimit",
-        "The customer's remaining orders (`r`) and the seconds until the quota is full again (`t`).",
-        r"^.+;r=\d+;t=\d+$",
+        "The orders that the customer may place now (`a`), and the seconds until one more is allowed (`w`).",
+        r"^.+;a=\d+;w=\d+$",
     ),
     **_document_header(
         "RateLimit-Policy",

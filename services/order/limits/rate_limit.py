@@ -8,7 +8,7 @@ An order over the quota stores nothing. A gRPC client gets `RESOURCE_EXHAUSTED`,
     HTTP/1.1 429 Too Many Requests
     Retry-After: 6
     RateLimit-Policy: "guest-orders";q=5;w=30
-    RateLimit: "guest-orders";r=0;t=30
+    RateLimit: "guest-orders";a=0;w=6
 
     {"status": 429, "code": "rate-limited", ...}
 

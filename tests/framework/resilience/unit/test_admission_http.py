@@ -113,11 +113,11 @@ async def test_a_rate_limited_client_gets_retry_after(
 ) -> None:
     first, _, third = [await client.get("/by-address") for _ in range(3)]
     assert (first.headers["RateLimit"], first.headers["RateLimit-Policy"]) == (
-        '"2/10s GET /v1/by-address";r=1;t=5',
+        '"2/10s GET /v1/by-address";a=1;w=5',
         '"2/10s GET /v1/by-address";q=2;w=10',
     )
     assert (third.status_code, third.headers["Retry-After"]) == (429, "5")
-    assert third.headers["RateLimit"] == '"2/10s GET /v1/by-address";r=0;t=10'
+    assert third.headers["RateLimit"] == '"2/10s GET /v1/by-address";a=0;w=5'
 
     clock.advance(5)
     assert (await client.get("/by-address")).status_code == 200

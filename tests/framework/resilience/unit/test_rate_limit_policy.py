@@ -1,8 +1,8 @@
-"""Tests of the forms in which a rate limit may be written."""
+"""Tests of the forms in which a rate limit may be written, and is reported to a client."""
 
 import pytest
 
-from dockyard.resilience.gcra import RateLimitPolicy
+from dockyard.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitDecision, RateLimitPolicy
 
 
 @pytest.mark.parametrize(
@@ -27,3 +27,23 @@ def test_a_clear_rate_limit_is_accepted(text: str, policy: RateLimitPolicy) -> N
 def test_any_other_rate_limit_is_refused_with_the_expected_form(text: str) -> None:
     with pytest.raises(ValueError, match="such as '100/10s'"):
         RateLimitPolicy.parse(text)
+
+
+@pytest.mark.parametrize(
+    ("ahead_seconds", "parameters"),
+    [
+        pytest.param(0, "a=999;w=87", id="first request"),
+        pytest.param(86_200, "a=1;w=60", id="one request is left"),
+        pytest.param(86_313, "a=0;w=86", id="last request"),
+        pytest.param(86_400, "a=0;w=87", id="refused"),
+        pytest.param(86_314, "a=0;w=1", id="refused just before the next request is allowed"),
+    ],
+)
+def test_the_header_says_when_the_client_regains_a_request(
+    ahead_seconds: int, parameters: str
+) -> None:
+    policy = RateLimitPolicy("daily", 1000, 86_400)
+
+    decision = RateLimitDecision(policy, ahead_seconds * MICROSECONDS_PER_SECOND)
+
+    assert decision.headers["RateLimit"] == f'"daily";{parameters}'

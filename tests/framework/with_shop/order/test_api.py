@@ -97,7 +97,7 @@ async def test_a_customers_rate_limit_covers_rest_and_grpc(
     async with serve_order_service(url, rate_limit_orders_per_10s=1) as (http, channel):
         first = await post_order(http, ORCHESTRATED)
         assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'
-        assert first.headers["RateLimit"].startswith('"orders";r=0;t=')
+        assert first.headers["RateLimit"].startswith('"orders";a=0;w=')
         rejected = await post_order(http, ORCHESTRATED, key="next")
         assert (rejected.status_code, rejected.json()["code"]) == (429, "rate-limited")
         assert 1 <= int(rejected.headers["Retry-After"]) <= 3600 and "RateLimit" in rejected.headers
@@ -134,7 +134,7 @@ async def test_retries_get_their_order_without_quota_or_capacity(
     ):
         first = await post_order(http, ORCHESTRATED)
         retry = await post_order(http, ORCHESTRATED)
-        assert retry.headers["RateLimit"].startswith('"orders";r=1;')
+        assert retry.headers["RateLimit"].startswith('"orders";a=1;')
         retries = await asyncio.gather(*(post_order(http, ORCHESTRATED) for _ in range(8)))
         # This order uses the rest of the quota, and the last slot.
         await place_over_grpc(channel, "ada")
