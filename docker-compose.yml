@@ -128,7 +128,11 @@ services:
     entrypoint: [sh, -ec, "rm -rf /config/*/*; cp -R deploy/gateway deploy/observability /config"]
     network_mode: none
     depends_on: {secrets: {condition: service_completed_successfully}}
-    volumes: ["gateway-config:/config/gateway", "observability-config:/config/observability"]
+    volumes:
+      - gateway-config:/config/gateway
+      - observability-config:/config/observability
+      # A new volume inherits its owner from this directory, which PostgreSQL's own image lacks from version 18.
+      - postgres-data:/var/lib/postgresql/data:ro
 
   postgres:
     image: ${POSTGRES_IMAGE:-docker.io/library/postgres:17-bookworm}
@@ -161,7 +165,9 @@ services:
     # The shared buffers, and a few MiB for each connection.
     mem_limit: 1g
     logging: *logging
-    depends_on: {secrets: {condition: service_completed_successfully}}
+    depends_on:
+      secrets: {condition: service_completed_successfully}
+      config-files: {condition: service_completed_successfully}
     healthcheck:
       <<: *healthy
       test: [CMD, pg_isready, --quiet, --host=127.0.0.1, --username=postgres]

@@ -62,11 +62,13 @@ WORKDIR /srv
 FROM bare AS tools
 COPY --from=cli /opt/dockyard /opt/dockyard
 COPY --from=cli /srv /srv
-# The mount points of the secrets and the configuration. A new volume inherits the owner of the directory on which it is first mounted.
+# The mount points of the secrets, the configuration and PostgreSQL's data. A new volume inherits the owner of the directory
+# on which it is first mounted.
 RUN services=$(python -c 'from dockyard_cli import System; print(*System.find().services)') \
  && for owner in $services postgres redis prometheus tools; do mkdir -p "/secrets/$owner"; done \
  && for service in $services; do mkdir "/secrets/$service-owner"; done \
  && mkdir -p /config/gateway /config/observability \
+ && install -d -o 999 -g 999 -m 700 /var/lib/postgresql/data \
  && chown -R 65532:65532 /config /secrets && chmod 700 /secrets
 USER 65532:65532
 ENTRYPOINT ["dockyard"]

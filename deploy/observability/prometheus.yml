@@ -8,7 +8,42 @@ global:
 # Put your alerting rules in such a file, in this directory.
 rule_files: ["alerts*.yml"]
 
+# Docker resolves NAME-public to the addresses of all running replicas of a service. A stopped replica is no target, so
+# an alert for a service without replicas needs `absent(up{job="dockyard", service="NAME"})`.
 scrape_configs:
-  - job_name: dockyard
-    file_sd_configs:
-      - files: ["targets*.yml"]
+  - job_name: dockyard-order
+    dns_sd_configs:
+      - {names: [order-public], type: A, port: 8121, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: order}
+  - job_name: dockyard-payment
+    dns_sd_configs:
+      - {names: [payment-public], type: A, port: 8122, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: payment}
+  - job_name: dockyard-inventory
+    dns_sd_configs:
+      - {names: [inventory-public], type: A, port: 8123, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: inventory}
+  - job_name: dockyard-shipping
+    dns_sd_configs:
+      - {names: [shipping-public], type: A, port: 8124, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: shipping}
+  - job_name: dockyard-cart
+    dns_sd_configs:
+      - {names: [cart-public], type: A, port: 8125, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: cart}
+  - job_name: dockyard-psp
+    dns_sd_configs:
+      - {names: [psp-public], type: A, port: 8129, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: psp}

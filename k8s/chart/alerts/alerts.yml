@@ -40,7 +40,7 @@ groups:
   # Each of these pages once, however many replicas are affected, and silences the alerts for its symptoms.
   - name: outages
     rules:
-      # A service without a pod has no series `up`, so each service that must run is listed here.
+      # A service without a running replica has no series `up`, so each service that must run is listed here.
       - alert: ServiceDown
         expr: |
           min by (service) (up{job="dockyard"}) == 0

@@ -36,7 +36,6 @@ GENERATED = {
     "deploy/gateway/envoy.yaml": "compose/envoy.yaml",
     JAEGER: "jaeger.yaml",
     "deploy/observability/prometheus.yml": "compose/prometheus.yml",
-    "deploy/observability/targets.yml": "compose/targets.yml",
     KUSTOMIZATION: "kubernetes/base.yaml",
     NAMESPACE: "kubernetes/namespace.yaml",
     f"{BASE}/network-policy.yaml": "kubernetes/network-policy.yaml",

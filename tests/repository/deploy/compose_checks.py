@@ -34,6 +34,7 @@ from tests.repository.deploy.compose_helpers import (
     repeat_in_background,
 )
 from tests.repository.deploy.console_visit import sign_in, use_playground, wait_for_replicas
+from tests.repository.deploy.jaeger_api import get_trace
 from tests.repository.docs.readme_blocks import quick_start_commands
 from tests.support.platform_client import SERVED_ADDRESS
 from tests.support.shop_system import SERVICES
@@ -124,13 +125,13 @@ def test_the_documented_file_adds_sql_without_values_to_the_traces(docker: Docke
     (files,) = re.findall(r"^export COMPOSE_FILE=(.*)", chapter, re.MULTILINE)
 
     with compose_project(docker, "dockyard-sql", (82, 92), COMPOSE_FILE=files) as project:
-        url = project.trace_an_order().replace("/trace/", "/api/traces/")
-        (trace,) = httpx.get(url, timeout=60, trust_env=False).raise_for_status().json()["data"]
+        jaeger, trace_id = project.trace_an_order().split("/trace/")
+        spans = get_trace(jaeger, trace_id)
 
-    sql_spans = [span for span in trace["spans"] if "db.statement" in json.dumps(span["tags"])]
-    services = {trace["processes"][span["processID"]]["serviceName"] for span in sql_spans}
+    sql_spans = [span for span in spans if "db.statement" in span.attributes]
+    services = {span.service for span in sql_spans}
     assert services >= {"order", "inventory", "payment", "shipping"}
-    assert "lamp" not in json.dumps(sql_spans)
+    assert "lamp" not in repr(sql_spans)
 
 
 @pytest.mark.parametrize(

@@ -14,12 +14,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import httpx
 import yaml
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.polling import wait_until
 from shop.service_names import CHECKOUT_SERVICES
+from tests.repository.deploy.jaeger_api import Fetch, JaegerSpan, fetch_text, find_traces
 from tests.support.shop_system import SERVICES
 
 ROOT = Path(__file__).parents[3]
@@ -311,31 +311,25 @@ def find_failures(summary: Mapping[str, Any]) -> list[str]:
     return [*summary["failed"], *summary["unexpected_outcomes"]]
 
 
-def fetch_text(url: str) -> str:
-    return httpx.get(url, timeout=60, trust_env=False).raise_for_status().text
-
-
-def wait_for_trace(jaeger: str, order_id: str, fetch: Callable[[str], str] = fetch_text) -> str:
+def wait_for_trace(jaeger: str, order_id: str, fetch: Fetch = fetch_text) -> str:
     """Wait until Jaeger has exactly one trace of an order, with spans of every service, and return its id."""
-    search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order_id})}
-    url = str(httpx.URL(f"{jaeger}/api/traces", params=search))
-    traces: list[dict[str, Any]] = []
+    traces: list[list[JaegerSpan]] = []
 
     def is_complete() -> bool:
-        traces[:] = json.loads(fetch(url))["data"] or ()
-        return has_one_complete_trace(traces)
+        traces[:] = [
+            spans
+            for spans in find_traces(jaeger, "order", fetch=fetch)
+            if any(is_of_the_order(span) for span in spans)
+        ]
+        return [{span.service for span in spans} for spans in traces] == [{*CHECKOUT_SERVICES}]
+
+    def is_of_the_order(span: JaegerSpan) -> bool:
+        return span.service == "order" and span.attributes.get("dockyard.order.id") == order_id
 
     assert wait_until(is_complete, SystemClock(), TRACE_TIMEOUT_SECONDS), (
         f"Jaeger has no complete trace: {traces}"
     )
-    return str(traces[0]["traceID"])
-
-
-def has_one_complete_trace(traces: Sequence[Mapping[str, Any]]) -> bool:
-    """Return whether a search in Jaeger found exactly one trace, and it has spans of every service."""
-    return [{item["serviceName"] for item in trace["processes"].values()} for trace in traces] == [
-        {*CHECKOUT_SERVICES}
-    ]
+    return traces[0][0].trace_id
 
 
 def _fails(command: Sequence[str]) -> bool:

@@ -20,7 +20,14 @@ SERVER_IMAGES = {
     "redis": "docker.io/library/redis",
     "jaeger": "docker.io/jaegertracing/jaeger",
 }
-FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
+FETCH = """
+import sys, urllib.error, urllib.request
+try:
+    response = urllib.request.urlopen(sys.argv[1])
+except urllib.error.HTTPError as error:
+    response = error
+print(response.read().decode())
+"""
 
 
 def pull_server_images(docker: DockerCli) -> dict[str, str]:
@@ -93,5 +100,5 @@ def run_cli(cluster: Cluster, *arguments: str) -> dict[str, Any]:
 
 
 def fetch_in_client(cluster: Cluster, url: str) -> str:
-    """Send a GET request from the client pod, and return the body. Fail if the response is an error."""
+    """Send a GET request from the client pod, and return the body, also if the status is an error."""
     return cluster.kubectl("exec", "client", "--", "python3", "-c", FETCH, url)

@@ -20,6 +20,7 @@ from tests.repository.deploy.compose_helpers import (
 )
 from tests.repository.deploy.console_visit import sign_in, wait_for_replicas
 from tests.repository.deploy.external_tools import eventually
+from tests.repository.deploy.jaeger_api import find_traces
 
 PORT_PREFIX = 85
 ENVIRON = {"DOCKYARD_PORT_PREFIX": str(PORT_PREFIX), "DOCKYARD_GRPC_PORT_PREFIX": "95"}
@@ -80,14 +81,8 @@ class Project:
 
 def has_trace_of(*services: str) -> bool:
     """Return whether Jaeger has a trace with spans of exactly these services."""
-    url = f"http://127.0.0.1:{PORT_PREFIX}86/api/traces"
-    traces = (
-        httpx.get(url, params={"service": services[0]}, timeout=60, trust_env=False).json()["data"]
-        or ()
-    )
-    return {*services} in [
-        {process["serviceName"] for process in trace["processes"].values()} for trace in traces
-    ]
+    traces = find_traces(f"http://127.0.0.1:{PORT_PREFIX}86", services[0])
+    return {*services} in [{span.service for span in spans} for spans in traces]
 
 
 @pytest.fixture

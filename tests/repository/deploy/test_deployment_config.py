@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import yaml
+from cryptography import x509
 
 from dockyard_cli.deployment import find_changes
 from shop.service_names import SERVICE_NAMES
@@ -91,16 +92,58 @@ def test_compose_tls_variant_enables_tls_in_every_replica(dev_secrets: Path) -> 
             ).is_file()
 
 
-def test_prometheus_reaches_every_admin_port() -> None:
-    groups = yaml.safe_load((ROOT / "deploy/observability/targets.yml").read_text())
-    targets = {group["labels"]["service"]: group["targets"] for group in groups}
-    for service in SERVICES:
-        aliases = compose_aliases(service.name)
-        hosts = [
-            host for network in compose_aliases("prometheus") for host in aliases.get(network, ())
-        ]
-        assert targets[service.name] == [f"{service.name}-admin:{service.admin_http_port}"]
-        assert f"{service.name}-admin" in hosts
+def scrape_job(file: str, service: str) -> dict[str, Any]:
+    """Return the only job in a configuration of Prometheus that labels its targets with this service."""
+    label = {"target_label": "service", "replacement": service}
+    jobs = load_yaml(f"deploy/observability/{file}")[0]["scrape_configs"]
+    (job,) = (job for job in jobs if label in job.get("relabel_configs", ()))
+    return dict(job)
+
+
+@pytest.mark.parametrize("file", ["prometheus.yml", "prometheus-tls.yml"])
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_prometheus_finds_the_admin_port_of_every_replica(service: str, file: str) -> None:
+    job = scrape_job(file, service)
+    assert {"target_label": "job", "replacement": "dockyard"} in job["relabel_configs"]
+
+    (discovery,) = job["dns_sd_configs"]
+    assert (discovery["type"], discovery["port"]) == ("A", SHOP.services[service].admin_http_port)
+
+    (name,) = discovery["names"]
+    for replica in compose_replicas(service):
+        aliases = compose_aliases(replica)
+        networks = [item for item in compose_aliases("prometheus") if name in aliases.get(item, ())]
+        # A second network would make the replica a second target.
+        assert networks == [f"{service}-data"]
+
+
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_prometheus_expects_a_name_that_the_certificate_has(
+    service: str, dev_secrets: Path
+) -> None:
+    pem = (dev_secrets / service / "tls" / "tls.crt").read_bytes()
+    extensions = x509.load_pem_x509_certificate(pem).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+
+    server_name = scrape_job("prometheus-tls.yml", service)["tls_config"]["server_name"]
+    assert server_name in names.get_values_for_type(x509.DNSName)
+
+
+@pytest.mark.parametrize(
+    "dockerfile",
+    ["deploy/Dockerfile", "libs/dockyard_cli/generator/templates/project/Dockerfile.jinja"],
+)
+def test_a_new_database_volume_belongs_to_the_user_of_postgresql(dockerfile: str) -> None:
+    """The image of PostgreSQL 18 lacks our data directory, so Docker would leave the volume to root."""
+    postgres = compose_service("postgres")
+    directory = postgres["environment"]["PGDATA"]
+    assert f"postgres-data:{directory}" in postgres["volumes"]
+
+    assert "config-files" in postgres["depends_on"]
+    assert f"postgres-data:{directory}:ro" in compose_service("config-files")["volumes"]
+
+    user, group = postgres["user"].split(":")
+    assert f"install -d -o {user} -g {group} -m 700 {directory}" in (ROOT / dockerfile).read_text()
 
 
 def test_the_console_reaches_the_admin_port_of_every_replica_and_publishes_none() -> None:

@@ -3,7 +3,6 @@
 The first run builds Jaeger, which is slow, so the stage `observability` runs them and CI does not.
 """
 
-import json
 import secrets
 import shutil
 from collections.abc import Iterator, Mapping
@@ -27,9 +26,9 @@ from dockyard_cli.local.platform import LocalPlatform, temporary_platform
 from shop.events.v1 import events_pb2
 from shop.service_names import CHECKOUT_SERVICES
 from tests.repository.deploy.external_tools import eventually
+from tests.repository.deploy.jaeger_api import JaegerSpan
 from tests.repository.deploy.observability.stack_launcher import (
     JaegerClient,
-    JaegerSpan,
     build_jaeger,
     run_tracing_stack,
 )
@@ -135,8 +134,15 @@ def test_rejected_order_is_always_sampled(
 
 @pytest.mark.usefixtures("trace_ids")
 def test_the_chapters_search_finds_compensated_orders(traces: JaegerClient) -> None:
-    tags = json.dumps({names.SAGA_OUTCOME: "compensated"})
-    assert eventually(lambda: bool(traces.search("order", operation="saga checkout", tags=tags)))
+    def is_found() -> bool:
+        return any(
+            (span.service, span.name) == ("order", "saga checkout")
+            and span.attributes.get(names.SAGA_OUTCOME) == "compensated"
+            for spans in traces.search("order")
+            for span in spans
+        )
+
+    assert eventually(is_found)
 
 
 SCHEDULED_SERVICE = """

@@ -11,11 +11,13 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import yaml
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
 from tests.repository.deploy.external_tools import eventually, listening_probe, run_process
+from tests.repository.deploy.jaeger_api import JaegerSpan, find_traces, get_trace
 
 ROOT = Path(__file__).parents[4]
 CONFIG_DIR = ROOT / "deploy" / "observability"
@@ -27,52 +29,19 @@ def build_jaeger() -> Path:
 
 
 @dataclass(frozen=True, slots=True)
-class JaegerSpan:
-    service: str
-    name: str
-    span_id: str
-    parent_id: str
-
-
-@dataclass(frozen=True, slots=True)
 class JaegerClient:
-    """A client of Jaeger's query API. `endpoint` is the OTLP URL of the collector in front of Jaeger."""
+    """A client of the Jaeger at `url`. `endpoint` is the OTLP URL of the collector in front of Jaeger."""
 
     endpoint: str
-    api: httpx.Client
+    url: str
 
     def get_spans(self, trace_id: str) -> list[JaegerSpan]:
         """Return the spans of a trace, or an empty list if Jaeger does not have it."""
-        response = self.api.get(f"/api/traces/{trace_id}")
-        return (
-            []
-            if response.status_code == 404
-            else _parse_spans(response.raise_for_status().json()["data"][0])
-        )
+        return get_trace(self.url, trace_id)
 
-    def search(self, service: str, **filters: str) -> list[list[JaegerSpan]]:
+    def search(self, service: str) -> list[list[JaegerSpan]]:
         """Return the spans of the traces from the last hour that have a span from `service`, up to 1,500."""
-        query = {"service": service, "limit": "1500", "lookback": "1h", **filters}
-        return list(
-            map(
-                _parse_spans,
-                self.api.get("/api/traces", params=query).raise_for_status().json()["data"],
-            )
-        )
-
-
-def _parse_spans(trace: Mapping[str, Any]) -> list[JaegerSpan]:
-    return [
-        JaegerSpan(
-            trace["processes"][span["processID"]]["serviceName"],
-            span["operationName"],
-            span["spanID"],
-            next(
-                (item["spanID"] for item in span["references"] if item["refType"] == "CHILD_OF"), ""
-            ),
-        )
-        for span in trace["spans"]
-    ]
+        return find_traces(self.url, service, max_traces=1500)
 
 
 @contextmanager
@@ -101,9 +70,8 @@ def run_tracing_stack(program: Path, logs: Path) -> Iterator[JaegerClient]:
             listening_probe(collector_port),
             collector_env,
         ),
-        httpx.Client(base_url=f"http://{HOST}:{query_port}", timeout=60, trust_env=False) as api,
     ):
-        yield JaegerClient(f"http://{HOST}:{collector_port}", api)
+        yield JaegerClient(f"http://{HOST}:{collector_port}", f"http://{HOST}:{query_port}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,11 +121,7 @@ def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[Pr
     _rewrite(files / "prometheus.yml", lambda text: text.replace("interval: 15s", "interval: 2s"))
     _rewrite(files / "alerts.yml", lambda text: text.replace('le="5.0"', 'le="300.0"'))
     _rewrite(files / "alerts.yml", _replace_pending_periods)
-    targets = [
-        f'- {{targets: ["{address}"], labels: {{service: {name}}}}}\n'
-        for name, address in addresses.items()
-    ]
-    (files / "targets.yml").write_text("".join(targets))
+    _rewrite(files / "prometheus.yml", lambda text: _replace_discovery(text, addresses))
     port = free_port()
     command = [
         "prometheus",
@@ -173,6 +137,18 @@ def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[Pr
         assert eventually(lambda: api.get("/-/ready").is_success), "Prometheus is not ready"
         assert eventually(lambda: len(prometheus.query("up == 1")) == len(addresses))
         yield prometheus
+
+
+def _replace_discovery(text: str, addresses: Mapping[str, str]) -> str:
+    """Return a configuration of Prometheus that has fixed addresses instead of Docker's DNS names."""
+    config = yaml.safe_load(text)
+    jobs = {job["job_name"]: job for job in config["scrape_configs"]}
+    for job in jobs.values():
+        del job["dns_sd_configs"]
+
+    for service, address in addresses.items():
+        jobs[f"dockyard-{service}"]["static_configs"] = [{"targets": [address]}]
+    return yaml.safe_dump(config)
 
 
 def _replace_pending_periods(rules: str) -> str:
