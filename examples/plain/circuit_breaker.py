@@ -16,8 +16,8 @@ Left out, and what would go wrong:
   running trial needs that: use a breaker in one event loop, and keep its state in memory.
 - Retries (retry.py). The client must send a failed payment again. If one of its requests was in
   doubt, a later refusal does not prove that the card was not charged.
-- A second card. A rejection is final for its key, and each order has one key. To allow another
-  card, add a number to the key, and raise it only after a rejection.
+- A second card. Each order has one key, so another card gets "the key belongs to another request".
+  To allow it, add a number to the key, and raise it only after the first card was declined.
 """
 
 import asyncio
@@ -99,4 +99,5 @@ async def pay(order_id: int, body: Payment) -> None:
     if response.status_code == 429:
         raise HTTPException(503, "no effect: the provider is busy")
     if response.is_client_error:
-        raise HTTPException(409, f"rejected: status {response.status_code}")
+        # Without the reason, a second card for a paid order would look like a declined card.
+        raise HTTPException(409, f"rejected: {response.text or response.status_code}")

@@ -11,8 +11,8 @@ Left out, and what would go wrong:
 - A retry budget and a breaker (circuit_breaker.py). An API that is down gets five times the load.
 - Rules for one API. It must recognise the key (idempotency.py), and a 4xx other than 408 must mean
   that the attempt had no effect. Otherwise a retry charges twice, or a charge goes unnoticed.
-- A second card. A rejection is final for its key, and each order has one key. To allow another
-  card, add a number to the key, and raise it only after a rejection.
+- A second card. Each order has one key, so another card gets "the key belongs to another request".
+  To allow it, add a number to the key, and raise it only after the first card was declined.
 """
 
 import asyncio

@@ -170,3 +170,23 @@ async def test_a_retry_is_recognised_although_json_changes_its_values(sessions: 
         await run_once(sessions, "key", request, action)
 
     assert runs == ["run"]
+
+
+@pytest.mark.parametrize("app", ["retry:app", "circuit_breaker:app"])
+async def test_a_caller_tells_a_second_card_from_a_declined_one(system: System, app: str) -> None:
+    payment = await system.start("payment", "idempotency:app")
+    system.environ["PROVIDER_URL"] = system.environ["PAYMENT_URL"]
+    order = await system.start("order", app)
+
+    async def pay(order_id: int, card: str) -> str:
+        body = {"card": card, "cents": 4999}
+        response = await order.http.post(f"/orders/{order_id}/payment", json=body)
+        return "paid" if response.is_success else f"{response.status_code} {response.text}"
+
+    assert "the card was declined" in await pay(1, "declined")
+    assert await pay(2, "ok") == "paid"
+
+    for order_id in (1, 2):
+        refusal = await pay(order_id, "another")
+        assert refusal.startswith("409") and "the key belongs to another request" in refusal
+    assert await payment.database.column("SELECT order_id FROM ledger") == ["2"]
