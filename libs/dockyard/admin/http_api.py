@@ -3,10 +3,13 @@
 import json
 from collections.abc import Callable
 from typing import Annotated, Any
+from urllib.parse import quote, unquote
 
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 from starlette.convertors import Convertor, register_url_convertor
+from starlette.routing import Match
+from starlette.types import Scope
 
 from dockyard.admin.transactions import STATE_FILTERS, DistributedTransactionAdmin
 from dockyard.admin.types import (
@@ -32,7 +35,7 @@ TransactionId = Annotated[
     str,
     TRANSACTION_ID,
     Field(
-        description="Replace the example with an id from `GET /v1/transactions`.",
+        description="Replace the example with an id from `GET /v1/transactions`. Escape a slash as `%2F`.",
         examples=["trip_01a2b07e47337e338063262182e07f9c"],
     ),
 ]
@@ -59,7 +62,7 @@ IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
 class _TransactionIdConvertor(Convertor[str]):
-    """A path convertor that matches an id with slashes, unless it ends in the name of another route."""
+    """A path convertor that matches an id with slashes, unless its last segment names another route."""
 
     regex = rf"(?!.*/(?:{'|'.join(OperatorActionType)}|timeline|dry-run)$).*"
 
@@ -71,6 +74,23 @@ class _TransactionIdConvertor(Convertor[str]):
 
 
 register_url_convertor("transaction", _TransactionIdConvertor())
+
+
+class _TransactionRoute(StrictJsonRoute):
+    """A route for which an escaped slash is part of the id (RFC 3986 §2.2).
+
+    Starlette unescapes a path before it routes it, so it would read the saga `ID%2Fretry` as an action on `ID`.
+    """
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        raw_path = scope.get("raw_path")
+        escaped_path = raw_path.decode("latin-1") if raw_path else quote(scope["path"])
+        match, child_scope = super().matches({**scope, "path": escaped_path})
+
+        params = child_scope.get("path_params", {})
+        if "transaction_id" in params:
+            params["transaction_id"] = unquote(params["transaction_id"])
+        return match, child_scope
 
 
 class OperatorActionIn(RequestBody):
@@ -144,7 +164,7 @@ class DryRunIn(RequestBody):
 def transaction_router(admin: Callable[[], DistributedTransactionAdmin]) -> APIRouter:
     """Create the routes under `/v1/transactions`. `admin` returns the object of the running service."""
     routes = APIRouter(
-        prefix="/v1/transactions", tags=["transactions"], route_class=StrictJsonRoute
+        prefix="/v1/transactions", tags=["transactions"], route_class=_TransactionRoute
     )
     _add_query_routes(routes, admin)
     _add_action_routes(routes, admin)

@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 from sqlalchemy import literal, select
@@ -337,6 +338,29 @@ async def test_dry_run_gives_the_actions_refusal_and_changes_nothing(
     fields: dict[str, dict[str, Any]] = {"skip": {"evidence": "ticket 7"}, "signal": {"signal": {}}}
     for (action, saga_id), code in refusals.items():
         assert await trips.act(action, saga_id, **fields.get(action, {})) == code
+
+
+@pytest.mark.parametrize("suffix", ["dry-run", "timeline", "retry", "close", "progress", "a/skip"])
+async def test_a_saga_id_may_end_in_the_name_of_a_route(trips: Trips, suffix: str) -> None:
+    trip_id = await trips.run("completed")
+    saga_id = await trips.park_at(trips, "confirm", saga_id=f"{trip_id}/{suffix}")
+    escaped = quote(saga_id, safe="")
+    path = f"/v1/transactions/{escaped}"
+
+    assert (await trips.get(f"/{escaped}"))["transaction"]["transaction_id"] == saga_id
+    assert (await trips.get(f"/{escaped}/timeline"))["transaction_id"] == trip_id
+    assert (await trips.admin.post(f"{path}/dry-run", json={"action": "retry"})).is_success
+    assert (await trips.admin.post(path, json={"justification": "no action"})).status_code == 405
+
+    assert await trips.act("retry", escaped) == "resumed"
+    assert (await trips.wait(saga_id)).state == "completed"
+
+
+async def test_a_transaction_id_is_unescaped_once(trips: Trips) -> None:
+    for path in ("a%252Fb", "a%252Fb/timeline"):
+        response = await trips.admin.get(f"/v1/transactions/{path}")
+
+        assert response.json()["detail"] == "transaction a%2Fb not found"
 
 
 async def test_forced_close_sends_no_command_but_runs_the_local_compensations(
