@@ -16,7 +16,7 @@ import msgspec
 
 from dockyard.auth.identity import OPERATOR
 from dockyard.clock import is_sortable_id
-from dockyard.errors import InvalidRequestError, NotFoundError, UnavailableError
+from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
 from dockyard_cli.api_client import (
     REQUEST_TIMEOUT_SECONDS,
     ApiResponseError,
@@ -140,13 +140,26 @@ def find_coordinators(home: Path, url: str = "") -> Sequence[AdminApi]:
 
 
 def transaction_path(transaction_id: str) -> str:
-    """Return the path of a transaction. Slashes are escaped, so that an id cannot name another route with `..`."""
+    """Return the path of a transaction. Slashes are escaped, so that an id cannot name another route."""
     return f"{TRANSACTIONS_PATH}/{quote(transaction_id, safe='')}"
 
 
 def aggregate_path(transaction_id: str) -> str:
     """Return the path of the aggregate that has a transaction's id, without a saga's suffix."""
     return f"/v1/aggregates/{quote(transaction_id.partition('/')[0])}"
+
+
+def is_refusal(error: DockyardError) -> bool:
+    """Return whether a dry run's error is a refusal of the action. Any other error leaves the action unchecked."""
+    is_conflict = isinstance(error, ApiResponseError) and error.details["status"] == "409"
+    return is_conflict or error.code == NotFoundError.default_code
+
+
+def explain_missing_route(error: DockyardError, service: str) -> str:
+    """Return an explanation if an error means that a service lacks the route, and otherwise an empty string."""
+    if error.code in {"no-such-path", "method-not-allowed"}:
+        return f"{service} runs an earlier release of Dockyard, which cannot answer this"
+    return ""
 
 
 def parse_object(text: str, name: str) -> dict[str, Any]:

@@ -13,7 +13,13 @@ import typer
 from rich.console import Group, RenderableType
 
 from dockyard.errors import DockyardError
-from dockyard_cli.admin_api import TRANSACTIONS_PATH, AdminApi, transaction_path
+from dockyard_cli.admin_api import (
+    TRANSACTIONS_PATH,
+    AdminApi,
+    explain_missing_route,
+    is_refusal,
+    transaction_path,
+)
 from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, idempotency_header
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
@@ -27,6 +33,8 @@ REQUEST_TIMEOUT_SECONDS = 30.0
 STATE_BY_ACTION = {"compensate": ""}
 # The statuses of an unfinished transaction.
 STATUSES = ("running", "waiting", "compensating", "parked")
+# The outcome of a dry run that the coordinator has neither allowed nor refused.
+NOT_CHECKED = "not checked"
 
 TransactionFilter = Callable[[dict[str, Any], str], bool]
 
@@ -74,8 +82,9 @@ def run_bulk_action(
 ) -> None:
     """Apply an admin action, such as retry, to every unfinished transaction that matches `--where` filters.
 
-    Prints the outcome for each. A dry run only asks the coordinator. Exits with code 1 if any action fails. It
-    is safe to repeat: resolved transactions no longer match, and with the same key no action is applied twice.
+    Prints the outcome for each. A dry run only asks the coordinator. Exits with code 1 if any action fails, or if a
+    dry run could not be checked. It is safe to repeat: resolved transactions no longer match, and with the same key
+    no action is applied twice.
     """
     state = STATE_BY_ACTION.get(action_type, "parked")
     filters = parse_filters(scope.where)
@@ -89,17 +98,19 @@ def run_bulk_action(
     send = _check_action if scope.dry_run else partial(_apply_action, key=key)
     outcomes = run_concurrently([partial(send, api, action_type, tx, body) for api, tx in matches])
 
-    rejected = sum(1 for item in outcomes if "error" in item)
+    errors = sum("error" in item for item in outcomes)
+    not_checked = sum(item.get("outcome") == NOT_CHECKED for item in outcomes)
     result = {
         "key": key,
         "dry_run": scope.dry_run,
-        "done": len(outcomes) - rejected,
-        "rejected": rejected,
+        "done": len(outcomes) - errors,
+        "rejected": errors - not_checked,
+        "not_checked": not_checked,
         "outcomes": outcomes,
     }
     print_result(result, as_json, lambda: _render(action_type, result))
 
-    if rejected and not scope.dry_run:
+    if not_checked or (errors and not scope.dry_run):
         sys.exit(EXIT_FAILED)
 
 
@@ -201,7 +212,12 @@ def _check_action(
     try:
         api.post(f"{transaction_path(tx['transaction_id'])}/dry-run", check)
     except DockyardError as error:
-        return {**_summarise(tx), "error": str(error)}
+        if is_refusal(error):
+            return {**_summarise(tx), "error": str(error)}
+
+        reason = explain_missing_route(error, api.url) or str(error)
+        message = f"the dry run could not be checked: {reason}"
+        return {**_summarise(tx), "outcome": NOT_CHECKED, "error": message}
 
     return {**_summarise(tx), "outcome": f"would {action}"}
 
@@ -217,7 +233,7 @@ def _render(action_type: str, result: dict[str, Any]) -> RenderableType:
         table.add_row(item["transaction_id"], item["kind"], item["step"], item["reason"], outcome)
 
     verb = f"would {action_type}" if result["dry_run"] else "done"
-    summary = (
-        f"{verb} {result['done']}, rejected {result['rejected']}; idempotency key {result['key']}"
-    )
+    not_checked = f", not checked {result['not_checked']}" if result["not_checked"] else ""
+    counts = f"{verb} {result['done']}, rejected {result['rejected']}{not_checked}"
+    summary = f"{counts}; idempotency key {result['key']}"
     return Group(table, PlainTextLine(summary))

@@ -105,6 +105,7 @@ SELECT_ACTIONS = text(
 SELECT_KEY = text("SELECT kind, key FROM dockyard.jobs WHERE id = :message_id").bindparams(_ROW_ID)
 
 JobCategory = Literal["timer", "schedule", "event", "delivery", "call", "hold", "wake", "sweep"]
+MessageActionType = Literal["retry", "skip", "took-effect", "no-effect"]
 MessageId = Annotated[
     str, MESSAGE_ID, Field(description="The `message_id` of a dead letter.", examples=["1"])
 ]
@@ -178,7 +179,7 @@ class DeadLetterAuditEntryOut(ResponseBody):
     """A response body with the audit log entry for an operator's action on a dead letter."""
 
     action_id: str
-    action_type: Literal["retry", "skip", "took-effect", "no-effect"]
+    action_type: MessageActionType
     message_id: str
     kind: JobCategory
     subject: str
@@ -234,6 +235,31 @@ async def record_action(
     return DeadLetterAuditEntryOut.model_validate(rows[0])
 
 
+async def retry_dead_letter(
+    connection: Connection, message_id: int, body: RetryDeadLetterIn
+) -> DeadLetterAuditEntryOut:
+    """Queue a dead letter again, and log the action. Raises the errors of `record_action`."""
+    if body.evidence:
+        await connection.execute(RENEW_CALL_KEY, {"message_id": message_id})
+    return await record_action(connection, RETRY, "retry", message_id, body)
+
+
+async def skip_dead_letter(
+    connection: Connection, message_id: int, body: SkipDeadLetterIn
+) -> DeadLetterAuditEntryOut:
+    """Delete a dead letter, and log the action. Also raises `ConflictError` for an outside call."""
+    keys = await connection.execute(SELECT_KEY, {"message_id": message_id})
+    if any(kind.startswith("call:") for kind, _ in keys):
+        raise ConflictError(
+            f"{message_id} is an outside call, which cannot be skipped: retry or resolve it"
+        )
+
+    entry = await record_action(connection, SKIP, "skip", message_id, body)
+    for kind, key in keys:
+        await promote_successors(connection, kind, [key])
+    return entry
+
+
 def dead_letter_router(get_context: Callable[[], FrameworkContext]) -> APIRouter:
     """Create the admin routes under `/v1/messages` that list, retry and skip dead letters."""
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute)
@@ -281,9 +307,7 @@ def dead_letter_router(get_context: Callable[[], FrameworkContext]) -> APIRouter
     ) -> DeadLetterAuditEntryOut:
         """Retry a dead letter. Once it is applied, the messages queued behind it are processed."""
         async with get_context().database.transaction() as connection:
-            if body.evidence:
-                await connection.execute(RENEW_CALL_KEY, {"message_id": int(message_id)})
-            return await record_action(connection, RETRY, "retry", int(message_id), body)
+            return await retry_dead_letter(connection, int(message_id), body)
 
     @routes.post("/{message_id}/skip", dependencies=OPERATORS)
     async def skip_message(
@@ -291,15 +315,6 @@ def dead_letter_router(get_context: Callable[[], FrameworkContext]) -> APIRouter
     ) -> DeadLetterAuditEntryOut:
         """Discard a dead letter without applying it. The audit log keeps its description and the evidence."""
         async with get_context().database.transaction() as connection:
-            keys = await connection.execute(SELECT_KEY, {"message_id": int(message_id)})
-            if any(kind.startswith("call:") for kind, _ in keys):
-                raise ConflictError(
-                    f"{message_id} is an outside call, which cannot be skipped: retry or resolve it"
-                )
-
-            entry = await record_action(connection, SKIP, "skip", int(message_id), body)
-            for kind, key in keys:
-                await promote_successors(connection, kind, [key])
-        return entry
+            return await skip_dead_letter(connection, int(message_id), body)
 
     return routes

@@ -12,6 +12,7 @@ from sqlalchemy import MetaData
 from dockyard.admin.audit_trail import read_trail_message, trail_router
 from dockyard.admin.choreographies import ChoreographySource
 from dockyard.admin.http_api import transaction_router
+from dockyard.admin.message_dry_run import message_dry_run_router
 from dockyard.admin.message_progress import message_progress_router
 from dockyard.admin.types import DistributedTransactionSource
 from dockyard.choreography.declarations import Choreography, ChoreographyStep
@@ -151,6 +152,7 @@ class ServiceRegistry[S: ServiceSettings]:
         self.add_resource(self.messaging.start)
         self.apis.admin_app.include_router(dead_letter_router(lambda: self.context))
         self.apis.admin_app.include_router(resolution_router(lambda: self.context))
+        self.apis.admin_app.include_router(message_dry_run_router(lambda: self.context))
         self.apis.admin_app.include_router(message_progress_router(lambda: self.context.database))
         self.apis.admin_app.include_router(timer_router(lambda: self.context.database))
         self.add_resource(self.apis.reset_load_protection)

@@ -34,16 +34,10 @@ class RepairAction:
     has_signal: bool = False
     has_result: bool = False
 
-    def find_refusal(self, message_kind: str) -> str:
-        """Return why this action is not for a kind of dead letter, or an empty string if it is."""
-        if self.applies_to == "calls" and message_kind != "call":
-            return "this is not an outside call, so it has no outcome to record: retry or skip it"
-        if self.applies_to == "others" and message_kind == "call":
-            return "an outside call cannot be skipped: retry it, or record its outcome"
-        return ""
-
-    def applies_to_any(self, message_kinds: Iterable[str]) -> bool:
-        return not all(map(self.find_refusal, message_kinds))
+    def is_offered_for(self, message_kinds: Iterable[str]) -> bool:
+        """Return whether to show the button for a list of these kinds. Only a service refuses an action."""
+        listed = {"calls" if kind == "call" else "others" for kind in message_kinds}
+        return self.applies_to == "all" or self.applies_to in listed
 
 
 # By the kind of target and the action's name in the admin API.

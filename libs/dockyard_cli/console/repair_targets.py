@@ -14,7 +14,7 @@ from urllib.parse import quote
 import httpx
 
 from dockyard.errors import DockyardError, IdempotencyKeyReusedError, InDoubtError, NotFoundError
-from dockyard_cli.admin_api import transaction_path
+from dockyard_cli.admin_api import explain_missing_route, is_refusal, transaction_path
 from dockyard_cli.api_client import ApiResponseError
 from dockyard_cli.bulk_admin_actions import CONCURRENCY, PAGE_SIZE
 from dockyard_cli.console.admin_client import AdminClient, Responses, status_of
@@ -82,8 +82,8 @@ async def run_dry(admin: AdminClient, selection: Selection) -> list[DryRun]:
     if selection.kind == "transaction":
         return await _for_each(selection.targets, partial(_check_transaction, admin, selection))
 
-    letters = await admin.get_all(MESSAGES_PATH, state="dead-lettered", page_size=PAGE_SIZE)
-    return [_check_message(letters, selection, target) for target in _parse(selection.targets)]
+    listed = await admin.get_all(MESSAGES_PATH, state="dead-lettered", page_size=PAGE_SIZE)
+    return await _for_each(selection.targets, partial(_check_message, admin, selection, listed))
 
 
 async def send_action(
@@ -134,7 +134,7 @@ async def _check_transaction(admin: AdminClient, selection: Selection, target: T
         try:
             await admin.check(target.service, path, {"action": selection.action, "force": force})
         except ApiResponseError as error:
-            if status_of(error) != httpx.codes.CONFLICT:
+            if not is_refusal(error):
                 raise
             return error.message
         return ""
@@ -146,31 +146,40 @@ async def _check_transaction(admin: AdminClient, selection: Selection, target: T
         if refusal and selection.get_action().can_force and not await find_refusal(force=True):
             return DryRun(target, "needs force", refusal, state)
     except DockyardError as error:
-        if error.code == NotFoundError.default_code:
-            return DryRun(target, "refused", error.message, state)
-        return DryRun(target, "not checked", _explain(error, target), state)
+        return _to_dry_run(error, target, state)
 
     return DryRun(target, "refused" if refusal else "allowed", refusal, state)
+
+
+async def _check_message(
+    admin: AdminClient, selection: Selection, listed: Responses, target: Target
+) -> DryRun:
+    """Ask the service, which has the action's rules. `listed` only describes the target."""
+    if target.service in listed.errors:
+        return DryRun(target, "not checked", listed.errors[target.service])
+
+    state = ""
+    for item in listed.bodies.get(target.service, {}).get("messages", ()):
+        if item["message_id"] == target.id:
+            state = f"{item['kind']} {item['type']} for {item['subject']}: {item['error']}"
+
+    path = f"{_message_path(target.id)}/dry-run"
+    try:
+        await admin.check(target.service, path, {"action": selection.action})
+    except DockyardError as error:
+        return _to_dry_run(error, target, state)
+
+    return DryRun(target, "allowed", state=state)
+
+
+def _to_dry_run(error: DockyardError, target: Target, state: str) -> DryRun:
+    if is_refusal(error):
+        return DryRun(target, "refused", error.message, state)
+    return DryRun(target, "not checked", _explain(error, target), state)
 
 
 def _explain(error: DockyardError, target: Target) -> str:
-    if error.code in {"no-such-path", "method-not-allowed"}:
-        return f"{target.service} runs an earlier release of Dockyard, which cannot answer this"
-    return error.message
-
-
-def _check_message(letters: Responses, selection: Selection, target: Target) -> DryRun:
-    if target.service in letters.errors:
-        return DryRun(target, "not checked", letters.errors[target.service])
-
-    listed = letters.bodies.get(target.service, {}).get("messages", ())
-    message = next((item for item in listed if item["message_id"] == target.id), None)
-    if message is None:
-        return DryRun(target, "refused", "this is no longer a dead letter")
-
-    state = f"{message['kind']} {message['type']} for {message['subject']}: {message['error']}"
-    refusal = selection.get_action().find_refusal(message["kind"])
-    return DryRun(target, "refused" if refusal else "allowed", refusal, state)
+    return explain_missing_route(error, target.service) or error.message
 
 
 async def _get_transaction(admin: AdminClient, target: Target) -> dict[str, Any]:

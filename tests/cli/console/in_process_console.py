@@ -13,15 +13,19 @@ from dockyard_cli.console.app import create_app
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.server import open_console
 from dockyard_cli.console.settings import ConsoleSettings
+from tests.support.earlier_admin_api import without_dry_runs
 from tests.support.shop_system import SHOP
 from tests.support.socket_servers import serve_http
 from tests.support.tokens import ISSUER
 
 
 @asynccontextmanager
-async def open_browser(service: Service[Any], tmp_path: Path) -> AsyncIterator[httpx.AsyncClient]:
+async def open_browser(
+    service: Service[Any], tmp_path: Path, *, has_dry_runs: bool = True
+) -> AsyncIterator[httpx.AsyncClient]:
     """Yield an operator's client for a console that knows `service` by the name order."""
-    async with serve_http(service.admin_app) as admin, asyncio.TaskGroup() as group:
+    app = service.admin_app if has_dry_runs else without_dry_runs(service.admin_app)
+    async with serve_http(app) as admin, asyncio.TaskGroup() as group:
         urls = {"order": [str(admin.base_url)]}
         options = ConsoleSettings(admin_urls=urls, auth_development_key=ISSUER.public_key)
         async with (

@@ -67,11 +67,28 @@ async def test_a_retried_call_is_done_only_when_it_has_finished(
         await keep_failing(visas, REFUSED)
         assert "it is a dead letter again" in await post("outcomes", form)
 
-        # The console has its own copy of this rule.
-        assert "an outside call cannot be skipped" in await post(
-            "review", form | {"action": "skip"}
-        )
-        assert (await repair(visas.running, "skip")).status_code == 409
+        refusal = (await repair(visas.running, "skip")).json()["detail"]
+        review = await post("review", form | {"action": "skip"})
+        assert "This action would be refused" in review and refusal in review
 
         (await repair(visas.running, "no-effect")).raise_for_status()
         assert "0 done, 0 failed, 1 unknown" in await post("outcomes", form)
+
+
+async def test_a_dry_run_that_the_service_lacks_is_not_checked(
+    make_database: DatabaseFactory, tmp_path: Path
+) -> None:
+    url = await make_database("visas", seed_sql=SEED_SQL)
+    async with (
+        open_replica(url, Consulate()) as visas,
+        open_browser(visas.running.service, tmp_path, has_dry_runs=False) as browser,
+    ):
+        await visas.lose_response()
+        await keep_failing(visas, REFUSED)
+        (call,) = await list_calls(visas.running)
+        form = {"kind": "message", "action": "retry", "targets": f"order:{call['message_id']}"}
+
+        review = (await browser.post("/repair/review", data=form)).text
+
+        assert "Not checked" in review and "order runs an earlier release" in review
+        assert "Retry 1 dead letter</button>" in review

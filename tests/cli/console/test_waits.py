@@ -211,3 +211,16 @@ async def test_a_saga_past_its_pivot_cannot_be_compensated(
     ):
         page = await read(browser, f"/transactions/{await loans.start_waiting()}")
     assert re.findall(r'<button name="action" value="(\w+)"', page) == ["signal"]
+
+
+async def test_a_dry_run_that_the_coordinator_lacks_is_not_checked(
+    loans: Loans, tmp_path: Path
+) -> None:
+    form = {"kind": "transaction", "action": "compensate"}
+    form["targets"] = f"order:{await loans.start_waiting()}"
+
+    async with open_browser(loans.service, tmp_path, has_dry_runs=False) as browser:
+        review = (await browser.post("/repair/review", data=form)).text
+
+    assert "Not checked" in review and "order runs an earlier release" in review
+    assert "Compensate 1 transaction</button>" in review

@@ -122,3 +122,31 @@ async def test_ids_of_different_lengths_are_listed_in_order(
     assert [action["message_id"] for action in await list_all(admin, "actions")] == message_ids[
         ::-1
     ]
+
+
+async def test_a_dry_run_gives_the_actions_refusal_and_changes_nothing(
+    admin: httpx.AsyncClient,
+) -> None:
+    async def read_states() -> list[tuple[str, str]]:
+        return [(item["message_id"], item["state"]) for item in await list_all(admin)]
+
+    before = await read_states()
+    (letter, _), (deferred, _), _ = before
+
+    for action in ("retry", "skip"):
+        response = await admin.post(f"/v1/messages/{letter}/dry-run", json={"action": action})
+        assert response.status_code == 200
+
+    for message_id, action in (
+        (deferred, "retry"),
+        (deferred, "skip"),
+        ("404", "retry"),
+        (letter, "took-effect"),
+        (letter, "no-effect"),
+    ):
+        checked = await admin.post(f"/v1/messages/{message_id}/dry-run", json={"action": action})
+        refused = await admin.post(f"/v1/messages/{message_id}/{action}", json=EVIDENCE)
+        assert (checked.status_code, checked.json()["detail"]) == (404, refused.json()["detail"])
+
+    assert await read_states() == before
+    assert await list_all(admin, "actions") == []

@@ -29,6 +29,13 @@ async def repair(running: RunningService, action: str, **fields: Any) -> httpx.R
     return await running.admin_http.post(f"/v1/messages/{call['message_id']}/{action}", json=body)
 
 
+async def run_dry(running: RunningService, action: str) -> httpx.Response:
+    """Check an operator's action on the only parked call."""
+    (call,) = await list_calls(running)
+    path = f"/v1/messages/{call['message_id']}/dry-run"
+    return await running.admin_http.post(path, json={"action": action})
+
+
 async def keep_failing(
     visas: Replica, error: Exception, attempts: int = ATTEMPTS, seconds: float = 400
 ) -> None:

@@ -22,6 +22,7 @@ from tests.framework.participant.parked_calls import (
     keep_failing,
     list_calls,
     repair,
+    run_dry,
 )
 from tests.framework.participant.reviews import TIMEOUT, ReviewingConsulate
 from tests.framework.participant.visas import TRIPS, Application, Consulate, TripCancelled
@@ -109,6 +110,10 @@ async def test_a_call_with_an_expired_key_is_not_repeated(
     visas.consulate.calls.clear()
 
     assert await visas.send(operation, mode) == "call-parked"
+    # A dry run neither renews the key nor resolves the call.
+    for action in ("retry", "took-effect", "no-effect"):
+        (await run_dry(visas.running, action)).raise_for_status()
+
     (await repair(visas.running, "retry")).raise_for_status()
     await visas.apply.recover()
     (call,) = await list_calls(visas.running)
@@ -278,6 +283,7 @@ async def test_a_call_cannot_be_resolved_while_an_attempt_is_in_flight(url: str)
         await other.wait_for_calls("apply")
         await visas.running.rows("UPDATE dockyard.jobs SET parked = true, error = 'refused'")
         assert (await repair(visas.running, "no-effect")).json()["code"] == "call-in-flight"
+        assert (await run_dry(visas.running, "no-effect")).json()["code"] == "call-in-flight"
         slow.gate.set()
         assert list(await in_flight) == ["done"]
     assert (await visas.journal(), await visas.leftovers()) == (

@@ -7,6 +7,7 @@ import pytest_asyncio
 
 from tests.framework.saga.transaction_cli import TransactionCliRunner
 from tests.framework.saga.trips import FakeParticipant, Trips
+from tests.support.earlier_admin_api import without_dry_runs
 from tests.support.socket_servers import serve_http
 from tests.support.tokens import ISSUER
 
@@ -102,6 +103,26 @@ async def test_bulk_action_reports_an_outcome_per_transaction(
     }
     unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "kind=unknown")
     assert unmatched["outcomes"] == []
+
+
+async def test_a_dry_run_that_the_coordinator_lacks_is_not_called_rejected(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    await trips.park_compensating(hotels)
+    args = ("retry", *AUDIT_ARGS, "--where", "status=parked", "--dry-run")
+
+    async with serve_http(without_dry_runs(trips.service.admin_app)) as client:
+        url = str(client.base_url).rstrip("/")
+        cli = TransactionCliRunner(url, ISSUER.issue("olga", ["operator"]))
+        as_json = await cli.run(*args, "--json")
+        as_table = await cli.run(*args)
+
+    result = json.loads(as_json.stdout)
+    assert (result["done"], result["rejected"]) == (0, 0)
+    assert (result["not_checked"], as_json.returncode) == (1, 1)
+    assert f"{url} runs an earlier release" in result["outcomes"][0]["error"]
+    assert "would retry 0, rejected 0, not checked 1" in as_table.stdout
+    assert (await trips.get("/actions"))["actions"] == []
 
 
 async def test_refused_token_is_explained_but_not_printed(

@@ -5,7 +5,7 @@ Such calls are listed and retried as dead letters, and share their log of action
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from fastapi import APIRouter
 from msgspec.structs import replace
@@ -110,6 +110,14 @@ class TookEffectIn(NoEffectIn):
     )
 
 
+class _LockedCall(NamedTuple):
+    """A started call with its executor, and the SQL parameters that select its step."""
+
+    executor: ExternalExecutor
+    call: UnfinishedCall
+    step: Mapping[str, str]
+
+
 class CallResolver:
     """The operator's resolutions of one service's failing calls.
 
@@ -135,26 +143,11 @@ class CallResolver:
             InvalidRequestError: If the result does not fit the call.
         """
         async with open_unit(self._context) as unit:
-            steps = await unit.connection.execute(SELECT_STEP, {"call_id": call_id})
-            found = steps.one_or_none()
-            if found is None:
-                raise NotFoundError(f"no failing outside call has the id {call_id}")
-
-            step = {"id": found.transaction_id, "step": found.step}
-            await unit.connection.execute(LOCK_STEP, step)
-
-            action_type = "took-effect" if took_effect else "no-effect"
-            record = partial(
-                record_action, unit.connection, RECORD_CALL_ACTION, action_type, call_id, body
-            )
-            if found.is_removed and found.action not in self.executors:
-                entry = await record()
-                await _delete_calls_of_removed_step(unit, step, took_effect=took_effect)
+            entry, locked = await self.accept(unit, call_id, body, took_effect=took_effect)
+            if locked is None:
                 return entry
 
-            executor, call = await self._lock_call(unit, found.action, step)
-            entry = await record()
-
+            executor, call, step = locked
             if took_effect or call.command.operation is Operation.DO:
                 stored = _to_result(call, result) if took_effect else NO_EFFECT_REJECTION
                 stored = replace(stored, finished_at=self._context.clock.now())
@@ -164,9 +157,37 @@ class CallResolver:
 
         return entry
 
+    async def accept(
+        self, unit: UnitOfWork, call_id: int, body: NoEffectIn, *, took_effect: bool
+    ) -> tuple[DeadLetterAuditEntryOut, _LockedCall | None]:
+        """Check a resolution and log it, without running the service's code. A dry run rolls this back.
+
+        Returns:
+            The log entry, and the call that is left to finish. A removed step leaves none.
+        """
+        steps = await unit.connection.execute(SELECT_STEP, {"call_id": call_id})
+        found = steps.one_or_none()
+        if found is None:
+            raise NotFoundError(f"no failing outside call has the id {call_id}")
+
+        step = {"id": found.transaction_id, "step": found.step}
+        await unit.connection.execute(LOCK_STEP, step)
+
+        action_type = "took-effect" if took_effect else "no-effect"
+        record = partial(
+            record_action, unit.connection, RECORD_CALL_ACTION, action_type, call_id, body
+        )
+        if found.is_removed and found.action not in self.executors:
+            entry = await record()
+            await _delete_calls_of_removed_step(unit, step, took_effect=took_effect)
+            return entry, None
+
+        locked = await self._lock_call(unit, found.action, step)
+        return await record(), locked
+
     async def _lock_call(
         self, unit: UnitOfWork, action: str, step: Mapping[str, str]
-    ) -> tuple[ExternalExecutor, UnfinishedCall]:
+    ) -> _LockedCall:
         """Lock and return the started call of a locked step. A failing cancellation has none of its own."""
         executor = self.executors.get(action)
         if executor is None:
@@ -184,7 +205,7 @@ class CallResolver:
                 "an attempt of the call is in flight; check the outside system again when it has ended",
                 code="call-in-flight",
             )
-        return executor, call
+        return _LockedCall(executor, call, step)
 
 
 async def _delete_calls_of_removed_step(

@@ -49,6 +49,7 @@ _ADMIN = {
     "GET /metrics": ANYONE,
     **_allow(READER, "GET /v1/messages", "GET /v1/messages/actions", "GET /v1/timers"),
     "GET /v1/messages/{message_id}/progress": READER,
+    "POST /v1/messages/{message_id}/dry-run": OPERATOR,
     **_allow(
         OPERATOR, "POST /v1/messages/{message_id}/retry", "POST /v1/messages/{message_id}/skip"
     ),
