@@ -15,7 +15,8 @@ RECORD_FAILURE = """
     INSERT INTO {prefix}quarantined_streams AS earlier (projection, stream_id, reason, from_position, retry_at)
     VALUES (:name, :stream_id, :reason, :from_position, now() + make_interval(secs => :delay_seconds))
     ON CONFLICT (projection, stream_id) DO UPDATE
-       SET reason = excluded.reason, attempts = earlier.attempts + 1, retry_at = excluded.retry_at
+       SET reason = excluded.reason, attempts = earlier.attempts + 1, retry_at = excluded.retry_at,
+           from_position = excluded.from_position
 """
 SELECT_FIRST_FAILURE = """
     SELECT from_position, coalesce(type, ''), failed.stream_id, reason, attempts, retry_at <= now()

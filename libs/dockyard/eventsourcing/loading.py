@@ -7,18 +7,14 @@ from dockyard.db.connection import Connection
 from dockyard.errors import UnavailableError
 from dockyard.eventsourcing.aggregate import Aggregate, advance, definition_of, note_snapshot
 from dockyard.eventsourcing.events import RecordedEvent
-from dockyard.eventsourcing.snapshots import SnapshotCodec
-from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
+from dockyard.eventsourcing.store import MAX_VERSION, FirstPage, PostgresEventStore, StoredEvent
 from dockyard.payload_notes import with_note
 from dockyard.request.time_limits import extending_handler_timeout
 from dockyard.telemetry.logs import get_logger
 
-# An aggregate with snapshots reads at most this many events at once, so that a long replay never blocks the event loop.
+# An aggregate reads at most this many events at once, so that a long replay never blocks the event loop.
 PAGE_SIZE = 1000
 HISTORY_UNREADABLE = "history-unreadable"
-
-# A stream's decoded snapshot, its events from there on, and whether more may follow.
-type _FirstPage = tuple[dict[str, Any] | None, Sequence[StoredEvent], bool]
 
 log = get_logger(__name__)
 
@@ -29,62 +25,56 @@ async def load_aggregates[A: Aggregate](
     """Load the aggregates that exist, by id, usually in one query. An unreadable one maps to its error."""
     store = PostgresEventStore(connection)
     definition = definition_of(cls)
-    if definition.snapshots:
-        streams = await _load_from_snapshots(store, definition.name, ids, definition.snapshots)
-    else:
-        histories = await store.load(definition.name, ids)
-        streams = {key: (None, events, False) for key, events in histories.items()}
+    schema = definition.snapshots.schema if definition.snapshots else None
 
     loaded: dict[str, A | UnavailableError] = {}
-    for aggregate_id, (state, events, has_more) in streams.items():
+    async for page in store.load_first_pages(definition.name, ids, schema, PAGE_SIZE):
         try:
-            aggregate = restore(cls, events, state)
-            if has_more:
-                await _replay_later_pages(store, aggregate)
-            loaded[aggregate_id] = aggregate
+            loaded[page.stream_id] = await _load_from(store, cls, page)
         except UnavailableError as error:
             if error.code != HISTORY_UNREADABLE:
                 raise
-            loaded[aggregate_id] = error
+            loaded[page.stream_id] = error
     return loaded
 
 
-async def _load_from_snapshots(
-    store: PostgresEventStore, stream_type: str, ids: Collection[str], snapshots: SnapshotCodec
-) -> Mapping[str, _FirstPage]:
-    """Load each stream's decoded snapshot and a page of events from there on, or its first page without a snapshot."""
-    stored = await store.load_from_snapshots(stream_type, ids, snapshots.schema, PAGE_SIZE)
+async def _load_from[A: Aggregate](store: PostgresEventStore, cls: type[A], page: FirstPage) -> A:
+    snapshots = definition_of(cls).snapshots
+    try:
+        state = snapshots.decode(page.state) if snapshots and page.state is not None else None
+    except Exception as error:  # noqa: BLE001  # A class in the state has changed. Validators may raise anything.
+        log.warning(
+            "event store: ignoring an unreadable snapshot",
+            extra={"stream_id": page.stream_id, "error": str(error)},
+        )
+        aggregate = cls(page.stream_id)
+        await replay_pages(store, aggregate)
+        return aggregate
 
-    streams: dict[str, _FirstPage] = {}
-    for key, (state, events) in stored.items():
-        try:
-            decoded = None if state is None else snapshots.decode(state)
-            streams[key] = (decoded, events, len(events) == PAGE_SIZE)
-        except Exception as error:  # noqa: BLE001  # A class in the state has changed. Validators may raise anything.
-            log.warning(
-                "event store: ignoring an unreadable snapshot",
-                extra={"stream_id": key, "error": str(error)},
-            )
-            streams[key] = (None, await store.load_versions(stream_type, key, 0, PAGE_SIZE), True)
-    return streams
+    aggregate = restore(cls, page.events, state)
+    if page.has_more:
+        await replay_pages(store, aggregate)
+    return aggregate
 
 
-async def _replay_later_pages(store: PostgresEventStore, aggregate: Aggregate) -> None:
-    """Apply the rest of a long stream that has no valid snapshot, as after a release.
+async def replay_pages(
+    store: PostgresEventStore, aggregate: Aggregate, last_version: int = MAX_VERSION
+) -> None:
+    """Apply the stored events after an aggregate's version, up to `last_version`, one page at a time.
 
-    The time does not count towards a handler's timeout. Otherwise no handler might ever store the next snapshot.
+    The time does not count towards a handler's timeout. Otherwise, after a release, no handler might ever store the
+    next snapshot of a long stream.
     """
     stream_type = definition_of(type(aggregate)).name
 
-    has_more = True
-    while has_more:
+    while aggregate.version < last_version:
         with extending_handler_timeout():
-            version = aggregate.version
-            page = await store.load_versions(
-                stream_type, aggregate.id, version, version + PAGE_SIZE
-            )
+            after = aggregate.version
+            last = min(after + PAGE_SIZE, last_version)
+            page = await store.load_versions(stream_type, aggregate.id, after, last)
             _replay(aggregate, page)
-        has_more = bool(page)  # A page of large events is shorter.
+        if not page:  # A short page is not the last one if its events are large.
+            return
 
 
 def restore[A: Aggregate](

@@ -22,6 +22,7 @@ from dockyard.errors import (
 )
 from dockyard.eventsourcing.checkpoint import (
     LIVE_PREFIX,
+    MAX_BATCH_SIZE,
     Checkpoint,
     ProjectionHandler,
     QuarantineStats,
@@ -298,11 +299,9 @@ class ProjectionUpdater:
         due_streams = await connection.execute(self._statement(SELECT_DUE_STREAMS), values)
         for stream_id, from_position, attempts in due_streams:
             await self._checkpoint.record_writer(connection)
-            events = await self._load_stream(connection, stream_id)
-            unapplied = [event for event in events if from_position <= event.position <= position]
-            error = await self._try_events(connection, unapplied) if unapplied else None
-            if error is not None:
-                await self._record_failure(connection, unapplied[0], error, attempts)
+            event, error = await self._apply_stream(connection, stream_id, from_position, position)
+            if event is not None and error is not None:
+                await self._record_failure(connection, event, error, attempts)
                 continue
 
             await self._delete_failure(connection, stream_id)
@@ -314,13 +313,24 @@ class ProjectionUpdater:
             else:
                 log.info("projection released a quarantined stream", extra=extra)
 
-    async def _load_stream(self, connection: Connection, stream_id: str) -> Sequence[StoredEvent]:
-        """Load the events with this stream id, of every stream type that the projection reads, in global order."""
-        events: list[StoredEvent] = []
-        for stream_type in self._stream_types:
-            streams = await PostgresEventStore(connection).load(stream_type, [stream_id])
-            events += streams.get(stream_id, ())
-        return sorted(events, key=lambda event: event.position)
+    async def _apply_stream(
+        self, connection: Connection, stream_id: str, first: int, last: int
+    ) -> tuple[StoredEvent | None, Exception | None]:
+        """Apply a stream's events from position `first` to `last` in pages, for every type that the projection reads.
+
+        If a page fails, return its first event and the error. The pages before it stay applied.
+        """
+        load_page = partial(
+            PostgresEventStore(connection).load_positions, self._stream_types, stream_id
+        )
+
+        after = first - 1
+        while events := await load_page(after, last, MAX_BATCH_SIZE):
+            error = await self._try_events(connection, events)
+            if error is not None:
+                return events[0], error
+            after = events[-1].position
+        return None, None
 
     async def _try_events(
         self, connection: Connection, events: Sequence[StoredEvent]

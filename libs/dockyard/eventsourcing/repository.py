@@ -10,7 +10,7 @@ from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of, make_read_only
 from dockyard.eventsourcing.events import RecordedEvent
-from dockyard.eventsourcing.loading import load_aggregates, restore, to_recorded
+from dockyard.eventsourcing.loading import load_aggregates, replay_pages, to_recorded
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.eventsourcing.watching import AggregateWatcher
 
@@ -59,9 +59,18 @@ class Repository[A: Aggregate]:
         return aggregate
 
     async def history(self, aggregate_id: str) -> Sequence[RecordedEvent]:
-        """Return all events of an aggregate, oldest first. Raises `NotFoundError` if it does not exist."""
-        events = await self._load_events(aggregate_id)
-        return [to_recorded(self._cls, event) for event in events]
+        """Return all events of an aggregate, oldest first. To read a large stream in pages, use `follow`.
+
+        Raises:
+            NotFoundError: If the aggregate does not exist.
+        """
+        async with self._get_context().database.read() as connection:
+            store = PostgresEventStore(connection)
+            streams = await store.load(definition_of(self._cls).name, [aggregate_id])
+
+        if aggregate_id not in streams:
+            raise tracking.not_found_error(self._cls, aggregate_id)
+        return [to_recorded(self._cls, event) for event in streams[aggregate_id]]
 
     async def wait_for(
         self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float
@@ -157,23 +166,27 @@ class Repository[A: Aggregate]:
         return AggregateWatcher(context, self._cls, self.get)
 
     async def _get_as_of(self, aggregate_id: str, version: int | None, time: datetime | None) -> A:
-        events = await self._load_events(aggregate_id)
-        if version is not None and version > events[-1].version:
-            raise NotFoundError(
-                f"{aggregate_id} has no version {version}; its latest version is {events[-1].version}"
-            )
+        if time is not None and time.utcoffset() is None:
+            raise TypeError(f"the time {time} needs a time zone")
+        stream_type = definition_of(self._cls).name
 
-        # Timestamps come from different clocks, so a later event may have an earlier time. Cut by version.
-        versions = [
-            event.version
-            for event in events
-            if (version is None or event.version <= version)
-            and (time is None or event.recorded_at <= time)
-        ]
-        if not versions:
-            raise NotFoundError(f"{aggregate_id} did not exist at the requested version or time")
+        async with self._get_context().database.read() as connection:
+            store = PostgresEventStore(connection)
+            latest, wanted = await store.find_versions(stream_type, aggregate_id, version, time)
+            if latest is None:
+                raise tracking.not_found_error(self._cls, aggregate_id)
+            if version is not None and version > latest:
+                raise NotFoundError(
+                    f"{aggregate_id} has no version {version}; its latest version is {latest}"
+                )
+            if wanted is None:
+                raise NotFoundError(
+                    f"{aggregate_id} did not exist at the requested version or time"
+                )
 
-        aggregate = restore(self._cls, events[: versions[-1]])
+            aggregate = self._cls(aggregate_id)
+            await replay_pages(store, aggregate, wanted)
+
         make_read_only(aggregate)
         return aggregate
 
@@ -184,12 +197,3 @@ class Repository[A: Aggregate]:
             store = PostgresEventStore(connection)
             stream_type = definition_of(self._cls).name
             return await store.load_versions(stream_type, aggregate_id, after, last)
-
-    async def _load_events(self, aggregate_id: str) -> Sequence[StoredEvent]:
-        async with self._get_context().database.read() as connection:
-            store = PostgresEventStore(connection)
-            streams = await store.load(definition_of(self._cls).name, [aggregate_id])
-
-        if aggregate_id not in streams:
-            raise tracking.not_found_error(self._cls, aggregate_id)
-        return streams[aggregate_id]

@@ -5,7 +5,7 @@ control). Projections read all streams in one global order that never skips a co
 See docs/patterns/event-sourcing.md.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from datetime import datetime
 
 import msgspec
@@ -17,7 +17,7 @@ from dockyard.db.batch_sql import (
     text_with_hidden_arrays,
     timestamp_arrays,
 )
-from dockyard.db.connection import Connection, Values
+from dockyard.db.connection import Connection, Row, Values
 from dockyard.eventsourcing.position import SELECT_LAST_POSITION, SELECT_WATERMARK
 from dockyard.payload_notes import Payload, split_note
 from dockyard.personal_data import PersonalValue
@@ -25,6 +25,8 @@ from dockyard.request.memory_budget import LOADED_PAYLOADS
 
 # A page of events ends with the one that makes their JSON this large.
 MAX_PAGE_BYTES = 4 * 1024 * 1024
+# The highest value that the column `version` can hold.
+MAX_VERSION = 2**31 - 1
 
 # Appends to each stream only if it has the expected version: a new stream is `opened`, an existing one is `moved` to
 # its next version, and only these `winners` get their events `added`. Streams are locked in ID order to prevent
@@ -101,7 +103,7 @@ class PostgresEventStore:
     async def load(
         self, stream_type: str, stream_ids: Collection[str]
     ) -> Mapping[str, Sequence[StoredEvent]]:
-        """Load all events of each event store stream in `stream_ids`, oldest first, omitting unknown streams."""
+        """Load whole streams at once, whatever their size, oldest event first. Unknown streams are omitted."""
         streams: dict[str, list[StoredEvent]] = {}
         if stream_ids:
             params = {"stream_type": stream_type, "stream_ids": list(stream_ids)}
@@ -118,23 +120,44 @@ class PostgresEventStore:
         events, _ = await self._select_page(LOAD_VERSIONS, params, limit=max(last - after, 0))
         return events
 
-    async def load_from_snapshots(
-        self, stream_type: str, stream_ids: Collection[str], schema: str, limit: int
-    ) -> Mapping[str, tuple[str | None, Sequence[StoredEvent]]]:
-        """Load each stream's snapshot state and its events, starting with the last one that the snapshot includes.
+    async def load_positions(
+        self, stream_types: Collection[str], stream_id: str, after: int, last: int, limit: int
+    ) -> Sequence[StoredEvent]:
+        """Load a page of the events with one stream id after position `after`, in order, up to position `last`."""
+        streams = {"stream_types": list(stream_types), "stream_id": stream_id}
+        params = streams | {"after": after, "last": last}
+        events, _ = await self._select_page(LOAD_POSITIONS, params, limit)
+        return events
 
-        A stream without a snapshot of this `schema` has the state None, and starts with its first event. Each stream
-        has at most `limit` events.
+    async def load_first_pages(
+        self, stream_type: str, stream_ids: Collection[str], schema: str | None, limit: int
+    ) -> AsyncIterator[FirstPage]:
+        """Yield the first page of each stream that exists, from its snapshot of this `schema` if it has one.
+
+        Each has at most `limit` events. Streams share a statement until their events and snapshots fill a page.
         """
-        params = {"stream_type": stream_type, "stream_ids": list(set(stream_ids)), "schema": schema}
-        rows = await self._connection.execute(LOAD_FROM_SNAPSHOTS, params | {"limit": limit})
+        params = {"stream_type": stream_type, "schema": schema}
+        limits = {"limit": limit, "max_bytes": MAX_PAGE_BYTES}
 
-        streams: dict[str, tuple[str | None, list[StoredEvent]]] = {}
-        for *columns, state in rows:
-            event = StoredEvent(*columns)
-            _, events = streams.setdefault(event.stream_id, (state, []))
-            events.append(event)
-        return streams
+        remaining = set(stream_ids)
+        while remaining:
+            values = {**params, **limits, "stream_ids": list(remaining)}
+            pages, is_cut = _to_first_pages(
+                await self._connection.execute(LOAD_FIRST_PAGES, values), limit
+            )
+            remaining = remaining - {page.stream_id for page in pages} if is_cut else set()
+            while pages:
+                yield pages.pop()
+
+    async def find_versions(
+        self, stream_type: str, stream_id: str, version: int | None, time: datetime | None
+    ) -> tuple[int | None, int | None]:
+        """Return a stream's latest version, and its highest one that is not after `version` or `time`, if any."""
+        stream = {"stream_type": stream_type, "stream_id": stream_id}
+        limits = {"version": None if version is None else max(0, min(version, MAX_VERSION))}
+        rows = await self._connection.execute(SELECT_VERSIONS, {**stream, **limits, "time": time})
+        latest, highest = rows.one()
+        return latest, highest
 
     async def save_snapshots(
         self, stream_type: str, schema: str, snapshots: Mapping[str, Snapshot]
@@ -224,6 +247,22 @@ class StoredEvent(msgspec.Struct, frozen=True):
     note: str | None = None
 
 
+class FirstPage(msgspec.Struct):
+    """The beginning of what an aggregate is loaded from.
+
+    Attributes:
+        stream_id: The aggregate's id.
+        state: The JSON state of its snapshot, or None.
+        events: Its events from the last one that the snapshot includes, or else from the first.
+        has_more: True if a limit has ended the page, so that more events may follow.
+    """
+
+    stream_id: str
+    state: str | None
+    events: list[StoredEvent]
+    has_more: bool = False
+
+
 class EventPage(msgspec.Struct, frozen=True):
     """A batch of consecutive events from the event store, with the positions that show the reader's progress.
 
@@ -273,6 +312,7 @@ _COLUMNS = """
     recorded_at, stream_type, schema_version,
     CASE WHEN strpos(note::text, 'null') > 0 THEN dockyard.with_personal_data(sequence, note) ELSE note END::text
 """
+_EVENT_BYTES = "octet_length(dockyard.with_personal_data(sequence, data)::text)"
 
 
 def _create_page_query(order: str, condition: str = "true") -> TextClause:
@@ -285,8 +325,7 @@ def _create_page_query(order: str, condition: str = "true") -> TextClause:
         f"""
         WITH cut AS MATERIALIZED (
             SELECT {order} FROM (
-                SELECT {order}, sum(octet_length(dockyard.with_personal_data(sequence, data)::text))
-                                OVER (ORDER BY {order} ROWS UNBOUNDED PRECEDING) AS bytes
+                SELECT {order}, sum({_EVENT_BYTES}) OVER (ORDER BY {order} ROWS UNBOUNDED PRECEDING) AS bytes
                   FROM (SELECT * FROM dockyard.events WHERE {in_range} :last ORDER BY {order} LIMIT :limit) AS page
                 ) AS measured
              WHERE bytes >= :max_bytes ORDER BY {order} LIMIT 1
@@ -308,20 +347,46 @@ LOAD_VERSIONS = _create_page_query(
     "version", "stream_id = :stream_id AND stream_type = :stream_type"
 )
 
-# Selects each stream from its snapshot onwards. The snapshot's state comes with the last event that it includes.
-LOAD_FROM_SNAPSHOTS = text(
+# Selects the events with one stream id between two positions, in order.
+LOAD_POSITIONS = _create_page_query(
+    "sequence", "stream_id = :stream_id AND stream_type = ANY(:stream_types)"
+).bindparams(*text_arrays("stream_types"))
+
+# Selects one stream after the other, each from its snapshot onwards, and ends at `cut` like any page. The snapshot's
+# state comes with the last event that it includes.
+LOAD_FIRST_PAGES = text(
     f"""
-    SELECT tail.*, CASE WHEN tail.version = snapshots.version THEN snapshots.state::text END
-      FROM unnest(:stream_ids) AS wanted (id)
-      LEFT JOIN dockyard.snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
-     CROSS JOIN LATERAL (
-           SELECT {_COLUMNS} FROM dockyard.events
-            WHERE stream_id = id AND stream_type = :stream_type AND events.version >= coalesce(snapshots.version, 1)
-              AND events.version < coalesce(snapshots.version, 1) + :limit
-           ) AS tail
-     ORDER BY sequence
+    WITH page AS MATERIALIZED (
+        SELECT tail.*, CASE WHEN tail.version = snapshots.version THEN snapshots.state END AS state
+          FROM unnest(:stream_ids) AS wanted (id)
+          LEFT JOIN dockyard.snapshots ON stream_id = id AND stream_type = :stream_type AND schema = :schema
+         CROSS JOIN LATERAL (
+               SELECT * FROM dockyard.events
+                WHERE stream_id = id AND stream_type = :stream_type
+                  AND events.version >= coalesce(snapshots.version, 1)
+                  AND events.version < coalesce(snapshots.version, 1) + :limit
+               ) AS tail
+    ), cut AS MATERIALIZED (
+        SELECT stream_id, version FROM (
+            SELECT stream_id, version, sum({_EVENT_BYTES} + coalesce(octet_length(state::text), 0))
+                                       OVER (ORDER BY stream_id, version ROWS UNBOUNDED PRECEDING) AS bytes
+              FROM page
+            ) AS measured
+         WHERE bytes >= :max_bytes ORDER BY stream_id, version LIMIT 1
+    )
+    SELECT {_COLUMNS}, state::text, EXISTS (TABLE cut) FROM page AS events
+     WHERE coalesce((stream_id, version) <= (SELECT stream_id, version FROM cut), true) ORDER BY stream_id, version
     """  # noqa: S608  (constants)
 ).bindparams(*text_arrays("stream_ids"))
+
+# Timestamps come from different clocks, so a later event may have an earlier time.
+SELECT_VERSIONS = text(
+    """
+    SELECT max(version),
+           max(version) FILTER (WHERE coalesce(version <= :version, true) AND coalesce(recorded_at <= :time, true))
+      FROM dockyard.events WHERE stream_id = :stream_id AND stream_type = :stream_type
+    """
+)
 SAVE_SNAPSHOTS = text(
     """
     INSERT INTO dockyard.snapshots (stream_id, stream_type, version, schema, state)
@@ -334,6 +399,26 @@ SAVE_SNAPSHOTS = text(
 
 # Selects the events between two positions, in order. `last` must be a watermark read by an earlier statement.
 READ_BETWEEN = _create_page_query("sequence")
+
+
+def _to_first_pages(rows: Sequence[Row], limit: int) -> tuple[list[FirstPage], bool]:
+    """Group the rows of `LOAD_FIRST_PAGES` by stream. Also return whether they end at the limit in bytes."""
+    pages: list[FirstPage] = []
+    size = 0
+    for *columns, state, _ in rows:
+        event = StoredEvent(*columns)
+        if not pages or pages[-1].stream_id != event.stream_id:
+            pages.append(FirstPage(event.stream_id, state, []))
+        pages[-1].events.append(event)
+        pages[-1].has_more = len(pages[-1].events) == limit
+        size += len(event.data) + len(state or "")
+
+    is_cut = any(is_cut for *_, is_cut in rows)
+    if is_cut:
+        pages[-1].has_more = True
+
+    LOADED_PAYLOADS.add(size)
+    return pages, is_cut
 
 
 def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, object]:
