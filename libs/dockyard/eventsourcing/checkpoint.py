@@ -154,9 +154,13 @@ class CheckpointState:
             return frozenset(declared)
         return self.aggregates.intersection(declared)
 
+    def find_missing(self, declared: Collection[str]) -> frozenset[str]:
+        """Return those of the `declared` aggregates whose events a writer may have passed over."""
+        return frozenset(declared) - self.after_writer(declared)
+
     def is_outdated(self, declared: Collection[str]) -> bool:
         """Return whether the read model needs a rebuild, because it may lack the events of a declared aggregate."""
-        return self.after_writer(declared) != frozenset(declared)
+        return bool(self.find_missing(declared))
 
 
 @dataclass(frozen=True, slots=True)

@@ -102,6 +102,9 @@ class Projection:
     ) -> None:
         """Wait until the read model includes earlier writes (read-your-writes consistency).
 
+        After a release has added an aggregate to the projection, the read model lacks some of that aggregate's events
+        until it is rebuilt. A call with the `position` of such an event waits for the rebuild. Other calls do not.
+
         Args:
             position: The `position` of an aggregate after a write, which a client may send back with its query. If the
                 read model has reached it, waiting costs nothing. Defaults to all writes that have committed so far, on
@@ -117,16 +120,21 @@ class Projection:
         forbid_inside_transaction(f"wait for the projection {self.name}")
 
         context = self._get_context()
-        if position is None:
+        deadline = context.clock.monotonic() + timeout_seconds
+        target = position
+        if target is None:
             async with context.database.read() as connection:
-                position = await PostgresEventStore(connection).get_last_position()
+                target = await PostgresEventStore(connection).get_last_position()
 
         projector = context.get(self._create_projector)
-        if not await projector.wait_for(position, timeout_seconds):
-            raise UnavailableError(
-                f"the read model has not reached position {position} yet; retry",
-                code="read-model-stale",
-                retry_after_seconds=1.0,
+        if not await projector.wait_for(target, timeout_seconds):
+            raise _stale_error(f"the read model has not reached position {target} yet; retry")
+
+        missing = await projector.find_missing_aggregate(position) if position is not None else None
+        seconds_left = deadline - context.clock.monotonic()
+        if missing and not await projector.wait_for_rebuild(missing, seconds_left):
+            raise _stale_error(
+                f"the read model lacks events of {missing} until it has been rebuilt after the rollout; retry"
             )
 
     @property
@@ -243,6 +251,10 @@ class Projection:
         except Exception as error:
             note_payloads(error, recorded)
             raise
+
+
+def _stale_error(message: str) -> UnavailableError:
+    return UnavailableError(message, code="read-model-stale", retry_after_seconds=1.0)
 
 
 @list_parts.register(RecordedEvent)

@@ -149,6 +149,10 @@ class ProjectionUpdater:
         state = self._checkpoint.state
         return state.has_rebuild_request or state.is_outdated(self._stream_types)
 
+    def find_missing_aggregates(self) -> frozenset[str]:
+        """Return the declared aggregates whose events the read model may lack, by the checkpoint as last read."""
+        return self._checkpoint.state.find_missing(self._stream_types)
+
     def _expects_failure(self) -> bool:
         is_stopped = self._stops and self._checkpoint.quarantine.count > 0
         may_follow_crash = self._is_first_batch and self._may_follow_crash

@@ -43,6 +43,7 @@ class Projector:
 
     Attributes:
         position: The read model's position in the event store, as last seen by this replica.
+        missing_aggregates: The declared aggregates whose events the read model may lack until it is rebuilt.
         needs_review: An event that is set when the checkpoint is outdated, or has a request for a rebuild.
     """
 
@@ -65,7 +66,7 @@ class Projector:
 
         self._wakeup = asyncio.Event()
         self._urgent_wakeup = asyncio.Event()
-        # Number of requests that are waiting in `wait_for`.
+        # Number of requests that are waiting for the read model.
         self._waiter_count = 0
         self._position_changed = asyncio.Condition()
 
@@ -80,6 +81,8 @@ class Projector:
         self._is_idle = False
         self._lag = LagTracker(clock.monotonic())
         self.position = START_POSITION
+        self.missing_aggregates: frozenset[str] = frozenset()
+        self._outdated_since: float | None = None
         self.needs_review = asyncio.Event()
 
         lag_registry.register(
@@ -89,6 +92,7 @@ class Projector:
             f"event writer blocking projection {name}",
             lambda: self._lag.blocked_seconds(clock.monotonic()),
         )
+        lag_registry.register(f"outdated projection {name}", self._get_outdated_seconds)
 
     def wake(self) -> None:
         """Wake the background task that updates the read model, because new events have been committed."""
@@ -156,6 +160,7 @@ class Projector:
         self._is_idle = _is_up_to_date(page, quarantine) and not self._wakeup.is_set()
         async with self._position_changed:
             self.position = page.reached
+            self._note_missing(self._updater.find_missing_aggregates())
             self._position_changed.notify_all()
         return bool(page.events)
 
@@ -176,18 +181,53 @@ class Projector:
                     message, code="position-invalid", fields={"position": message}
                 )
 
+        return await self._wait_until(lambda: self.position >= position, timeout_seconds)
+
+    async def find_missing_aggregate(self, position: int) -> str | None:
+        """Return the aggregate of the event at a position, if a replica may have passed over that event."""
+        if not self.missing_aggregates or position <= START_POSITION:
+            return None
+
+        async with self._database.read() as connection:
+            aggregate = await PostgresEventStore(connection).find_stream_type(position)
+        return aggregate if aggregate in self.missing_aggregates else None
+
+    async def wait_for_rebuild(self, aggregate: str, timeout_seconds: float) -> bool:
+        """Wait until the read model has all earlier events of an aggregate, and return False on timeout."""
+        return await self._wait_until(
+            lambda: aggregate not in self.missing_aggregates, timeout_seconds
+        )
+
+    async def _wait_until(self, condition: Callable[[], bool], timeout_seconds: float) -> bool:
         self._waiter_count += 1
         self._urgent_wakeup.set()
         self.wake()
 
         try:
             async with asyncio.timeout(timeout_seconds), self._position_changed:
-                await self._position_changed.wait_for(lambda: self.position >= position)
+                await self._position_changed.wait_for(condition)
         except TimeoutError:
             return False
         finally:
             self._waiter_count -= 1
         return True
+
+    def _note_missing(self, aggregates: frozenset[str]) -> None:
+        """Report a read model that lacks the events of an aggregate: once in the log, and as lag while that lasts."""
+        self.missing_aggregates = aggregates
+
+        if not aggregates:
+            self._outdated_since = None
+        elif self._outdated_since is None:
+            self._outdated_since = self._clock.monotonic()
+            log.warning(
+                "read model is incomplete until it is rebuilt, which is automatic once the old replicas have stopped",
+                extra={"projection": self._name, "aggregates": sorted(aggregates)},
+            )
+
+    def _get_outdated_seconds(self) -> float:
+        since = self._outdated_since
+        return 0.0 if since is None else self._clock.monotonic() - since
 
     def _should_apply(self) -> bool:
         """Return whether this replica should update the read model: it is the leader or has a waiting request."""

@@ -159,6 +159,13 @@ class PostgresEventStore:
         latest, highest = rows.one()
         return latest, highest
 
+    async def find_stream_type(self, position: int) -> str | None:
+        """Return the stream type of the event at a position, or None if no event has that position."""
+        stream_type: str | None = await self._connection.scalar(
+            SELECT_STREAM_TYPE, {"position": position}
+        )
+        return stream_type
+
     async def save_snapshots(
         self, stream_type: str, schema: str, snapshots: Mapping[str, Snapshot]
     ) -> None:
@@ -387,6 +394,7 @@ SELECT_VERSIONS = text(
       FROM dockyard.events WHERE stream_id = :stream_id AND stream_type = :stream_type
     """
 )
+SELECT_STREAM_TYPE = text("SELECT stream_type FROM dockyard.events WHERE sequence = :position")
 SAVE_SNAPSHOTS = text(
     """
     INSERT INTO dockyard.snapshots (stream_id, stream_type, version, schema, state)

@@ -1,5 +1,7 @@
 """Tests that a projection gets all events of an aggregate that a release adds to it, without an operator (G10)."""
 
+import asyncio
+
 import pytest
 import pytest_asyncio
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -10,9 +12,9 @@ from dockyard.eventsourcing import automatic_rebuild, projector
 from dockyard.telemetry import metrics, names
 from tests.framework.eventsourcing.faulty_projection import SCHEMA, Fault, Order, Shop
 from tests.framework.eventsourcing.rebuilds import SELECT_SCHEMAS, rebuild
-from tests.support.running_service import rows
+from tests.support.running_service import rows, run_service
 from tests.support.temp_databases import DatabaseFactory
-from tests.support.waiting import until
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SELECT_ORDERS = "SELECT id, payments FROM order_rows ORDER BY id"
 SELECT_CHECKPOINT = (
@@ -50,6 +52,11 @@ async def until_alert(expected: bool) -> None:
         return metrics.REGISTRY.get_sample_value(names.METRIC_PARKED_ITEMS, labels) == expected
 
     await until(is_reached)
+
+
+def get_outdated_seconds() -> float | None:
+    labels = {"component": "outdated projection order_list"}
+    return metrics.REGISTRY.get_sample_value(names.METRIC_LAG_SECONDS, labels)
 
 
 async def fail(_: AsyncSession) -> None:
@@ -182,3 +189,60 @@ async def test_a_rollback_discards_the_copies_of_an_unfinished_rebuild(url: str)
     async with Shop({}, of=Order).run(url):
         await until_rows(url, SELECT_SCHEMAS, [])
         await until_rows(url, SELECT_CHECKPOINT, [(["Order"], None)])
+
+
+async def test_a_wait_for_a_skipped_write_ends_only_with_the_rebuild(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(automatic_rebuild, "REQUEST_DELAY_SECONDS", 3600)
+    await sell_with_old_release(url, "first")
+    placed_at, paid_at = 1, 2
+
+    async with (new := Shop({})).run(url):
+        await new.view.catch_up(placed_at, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+        with pytest.raises(UnavailableError, match=r"Payment.*rebuilt") as raised:
+            await new.view.catch_up(paid_at, timeout_seconds=0.2)
+        assert raised.value.code == "read-model-stale"
+
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(rebuild(new.view))
+            await new.view.catch_up(paid_at, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+            assert await rows(url, SELECT_ORDERS) == [("first", 1)]
+
+
+async def test_an_outdated_read_model_serves_other_waits_and_reports_its_lag(
+    url: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(automatic_rebuild, "REQUEST_DELAY_SECONDS", 3600)
+    await sell_with_old_release(url, "first")
+
+    async def is_lagging(expected: bool) -> bool:
+        return bool(get_outdated_seconds()) == expected
+
+    async with (new := Shop({})).run(url):
+        await new.sell("second")
+        await new.catch_up()
+        assert await rows(url, SELECT_ORDERS) == [("first", 0), ("second", 1)]
+        assert caplog.text.count("read model is incomplete") == 1
+        await until(lambda: is_lagging(True))
+
+        await rebuild(new.view)
+        await until(lambda: is_lagging(False))
+
+
+async def test_the_next_release_finishes_a_rebuild_that_a_rollback_to_0_1_0_has_left(
+    url: str,
+) -> None:
+    await sell_with_old_release(url, "odd")
+    async with Shop({"pay-odd": wait_for_dependency}).run(url):
+        await until_rows(url, SELECT_SCHEMAS, [()])
+
+    # Like 0.1.0, a replica without background tasks leaves the request and the copies alone.
+    async with run_service((old := Shop({}, of=Order)).service, url, background_tasks=False):
+        await old.sell("second")
+        assert not await old.try_erase("odd")
+
+    async with (new := Shop({})).run(url):
+        await until(lambda: new.try_erase("odd"))
+        assert await rows(url, SELECT_ORDERS) == [("odd", 1), ("second", 1)]
+        assert await rows(url, "SELECT email FROM order_rows WHERE id = 'odd'") == [(None,)]
