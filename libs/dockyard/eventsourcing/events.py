@@ -173,16 +173,20 @@ class EventCodec:
         stored = with_note(msgspec.json.encode(data), note)
         return EncodedEvent(schema, full, stored, [*personal, *zones], next(_recording_order))
 
+    def check_known(self, name: str, version: int) -> None:
+        """Raise `LookupError` if a stored name is unknown, or the version is newer than that of the event's class."""
+        if name not in self._by_name or version > self._by_name[name][0].version:
+            raise LookupError(
+                f"version {version} of event {name} is unknown; a newer release may have written it"
+            )
+
     def decode(self, name: str, version: int, payload: Payload[str] | Payload[bytes]) -> Any:
         """Deserialise a stored event, after converting it from `version` to the current schema.
 
         Raises:
             LookupError: If the name is unknown, or the version is newer than that of the event's class.
         """
-        if name not in self._by_name or version > self._by_name[name][0].version:
-            raise LookupError(
-                f"version {version} of event {name} is unknown; a newer release may have written it"
-            )
+        self.check_known(name, version)
 
         schema, codec = self._by_name[name]
         if not isinstance(payload, Noted):

@@ -244,6 +244,11 @@ class Projection:
             raise RuntimeError(describe_other_write(self.name, min(used)))
 
     async def _apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
+        for event in events:
+            # A handler that selects events by `type` would pass over one that only a newer release handles.
+            codec = definition_of(self._classes[event.stream_type]).events
+            codec.check_known(event.type, event.schema_version)
+
         recorded = [to_recorded(self._classes[event.stream_type], event) for event in events]
         watchdog = Watchdog(self._get_context().settings, connection)
         try:
