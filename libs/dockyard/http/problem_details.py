@@ -31,7 +31,7 @@ from dockyard.errors import (
 from dockyard.http.field_locations import locate_field
 from dockyard.http.problem_types import FIX_FIELDS, find_advice
 from dockyard.telemetry import names
-from dockyard.telemetry.tracing import add_error_event, current_ids
+from dockyard.telemetry.tracing import add_error_event, current_ids, redact_error
 
 PROBLEM_MEDIA_TYPE = "application/problem+json"
 IDEMPOTENCY_KEY = "Idempotency-Key"
@@ -157,7 +157,7 @@ async def on_dockyard_error(request: HTTPConnection, error: Exception) -> Any:
     if to_http_status(error) == 500:
         raise error  # The request middleware logs it and responds with 500, as for any other bug.
 
-    add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
+    add_error_event(trace.get_current_span(), names.REJECTED, *redact_error(error))
     if not isinstance(request, WebSocket) or request.application_state is WebSocketState.CONNECTING:
         return to_problem_response(error, request.scope)
 

@@ -64,7 +64,7 @@ from dockyard.jobs.table import (
     Job,
     JobSupersededError,
 )
-from dockyard.payloads import describe_exception, describe_message, to_safe_text
+from dockyard.payloads import describe_code, describe_exception, describe_message, to_safe_text
 from dockyard.process.background_tasks import retry_forever
 from dockyard.request.memory_budget import LOADED_PAYLOADS
 from dockyard.resilience.failure_classification import (
@@ -580,7 +580,7 @@ def _describe(error: Exception) -> str:
 
     if isinstance(error, InDoubtError):
         return to_safe_text(
-            format_error(error.code, describe_message(error)), table.MAX_ERROR_LENGTH
+            format_error(describe_code(error), describe_message(error)), table.MAX_ERROR_LENGTH
         )
     return to_safe_text(describe_exception(error), table.MAX_ERROR_LENGTH)
 

@@ -5,8 +5,9 @@ from typing import Annotated
 
 import grpc
 import pytest
+from fastapi import Depends
 
-from dockyard import ConflictError, Personal, Service
+from dockyard import ConflictError, Personal, Service, anonymous
 from dockyard.redaction import PLACEHOLDER
 from shop.inventory.v1 import inventory_pb2
 from tests.support.running_service import run_service
@@ -21,20 +22,34 @@ class Signup:
     email: Annotated[str | None, Personal()]
 
 
+service = Service("club")
+service.erasure()
+
+
+@service.command()
+async def join(tx, request: Signup) -> None:
+    raise ConflictError(f"{request.email} is taken", code=f"taken-{request.email}")
+
+
+@service.app.post("/members", dependencies=[Depends(anonymous)])
+async def post_member() -> None:
+    await join(Signup(EMAIL), key=None)
+
+
 @pytest.fixture
-async def join(make_database):
-    service = Service("club")
-    service.erasure()
-
-    @service.command()
-    async def join(tx, request: Signup) -> None:
-        raise ConflictError(f"{request.email} is taken", code=f"taken-{request.email}")
-
-    async with run_service(service, await make_database("club", seed_sql=["SELECT 1"])):
-        yield join
+async def club(make_database):
+    async with run_service(service, await make_database("club", seed_sql=["SELECT 1"])) as running:
+        yield running
 
 
-async def test_the_span_of_a_grpc_call_has_no_value(join, spans):
+async def test_the_span_of_an_http_request_has_no_value(club, spans):
+    assert f"{EMAIL} is taken" in (await club.http.post("/members")).text
+
+    traced = "".join(span.to_json() for span in spans.get_finished_spans())
+    assert PLACEHOLDER in traced and EMAIL not in traced
+
+
+async def test_the_span_of_a_grpc_call_has_no_value(club, spans):
     async def get_product(request: object, context: object) -> None:
         await join(Signup(EMAIL), key=None)
 
