@@ -1,11 +1,10 @@
-"""The child process of `dockyard_cli.check.inspection`, which imports one service and reports on it."""
+"""The inspection of one service for `dockyard_cli.check.inspection`, in a process of its own."""
 
 import asyncio
 import sys
 from collections.abc import Iterator
 from typing import Any
 
-import msgspec
 from sqlalchemy import Column, Table
 
 from dockyard import Service
@@ -15,32 +14,29 @@ from dockyard.eventsourcing.aggregate import find_aggregates
 from dockyard.type_hints import UnresolvedNameError
 from dockyard_cli.check.compatibility import CheckFinding
 from dockyard_cli.check.declarations import describe_contracts, describe_topics
-from dockyard_cli.check.inspection import REPORT_MARKER, InspectionReport, InspectionTask
+from dockyard_cli.check.inspection import InspectionReport
 from dockyard_cli.check.references import describe_references
+from dockyard_cli.local.inspector import import_or_exit
 from dockyard_cli.local.run_migrations import describe_error
-from dockyard_cli.system import SystemFileError
+from dockyard_cli.system import System
 
 
-def _inspect(task: InspectionTask) -> InspectionReport:
-    try:
-        service = task.system.import_service(task.service)
-    except SystemFileError as error:
-        sys.exit(str(error))
-    except Exception as error:  # noqa: BLE001  (the service's code may raise anything)
-        sys.exit(f"it cannot be imported: {describe_error(error, task.system)}")
+def inspect(system: System, name: str, database_url: str) -> InspectionReport:
+    """Report on a service, or exit with the reason. Without a `database_url`, its models are not checked."""
+    service = import_or_exit(system, name)
 
     try:
-        contracts = describe_contracts(service, find_aggregates(), task.system.services)
+        contracts = describe_contracts(service, find_aggregates(), system.services)
         topics = describe_topics(service)
     except UnresolvedNameError as error:
         sys.exit(str(error))
 
     try:
-        problems = asyncio.run(check_migrations(service, task.database_url))
+        problems = asyncio.run(check_migrations(service, database_url))
     except Exception as error:  # noqa: BLE001  (so may its migrations)
-        reason = describe_error(error, task.system)
+        reason = describe_error(error, system)
         message = f"they cannot be applied to an empty database: {reason}"
-        problems = [CheckFinding(f"{task.service}: migrations", message, "correct the migration")]
+        problems = [CheckFinding(f"{name}: migrations", message, "correct the migration")]
 
     return InspectionReport(
         contracts, topics, describe_references(service), problems, _check_startup(service)
@@ -108,9 +104,3 @@ def _check_startup(service: Service[Any]) -> list[CheckFinding]:
     except (StartupError, TypeError) as error:
         return [CheckFinding(f"{service.name}: startup", str(error))]
     return []
-
-
-if __name__ == "__main__":
-    report = _inspect(msgspec.json.decode(sys.stdin.buffer.read(), type=InspectionTask))
-    sys.stdout.flush()
-    sys.stdout.buffer.write(b"\n" + REPORT_MARKER + msgspec.json.encode(report) + b"\n")

@@ -1,20 +1,15 @@
 """The routes that the gateway must tell apart to refuse a flood, which are read from the services' code."""
 
-import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from importlib.machinery import PathFinder
 from importlib.util import find_spec
 
-import msgspec
+from dockyard_cli.local.inspection import InspectionResult, inspect_services
+from dockyard_cli.system import System
 
-from dockyard_cli.credentials import environ_without_token
-from dockyard_cli.system import System, SystemFileError
-
-CHILD_MODULE = "dockyard_cli.deployment.inspect_routes"
-# The child prints this before each report. The services' own code may print other lines.
-REPORT_MARKER = b"dockyard routes report: "
+INSPECTING_MODULE = "dockyard_cli.deployment.inspect_routes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,28 +41,9 @@ def find_gateway_routes(system: System) -> RoutesByService:
     if not any(_may_have_code(system, spec.package) for spec in system.services.values()):
         return {}
 
-    child = subprocess.run(
-        [sys.executable, "-P", "-m", CHILD_MODULE],
-        input=msgspec.json.encode(system),
-        env=environ_without_token(),
-        capture_output=True,
-        check=False,
-    )
-
-    routes: dict[str, list[GatewayRoute]] = {}
-    for line in child.stdout.splitlines():
-        if line.startswith(REPORT_MARKER):
-            report = line.removeprefix(REPORT_MARKER)
-            routes |= msgspec.json.decode(report, type=dict[str, list[GatewayRoute]])
-
-    if missing := [name for name in system.services if name not in routes]:
-        errors = child.stderr.decode(errors="replace").strip().splitlines()
-        reason = errors[-1] if errors else "its process ended during the import"
-        raise SystemFileError(
-            f"the gateway's configuration needs the routes of {missing[0]}: {reason}"
-        )
-
-    return routes
+    problem = "the gateway's configuration needs the routes of {service}"
+    result_type = InspectionResult[list[GatewayRoute]]
+    return inspect_services(system, INSPECTING_MODULE, result_type, {}, problem)
 
 
 def _may_have_code(system: System, package: str) -> bool:

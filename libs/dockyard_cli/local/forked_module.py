@@ -32,11 +32,11 @@ PRELOADED_MODULES = (
 
 
 @cache
-def preload_framework() -> None:
-    """Import the modules that every service needs, so that forked children inherit them."""
+def preload_framework(*other_modules: str) -> None:
+    """Import the modules that every service needs, and any others, so that forked children inherit them."""
     gc.disable()
     try:
-        for module in PRELOADED_MODULES:
+        for module in (*PRELOADED_MODULES, *other_modules):
             import_module(module)
     finally:
         # A collection writes to each object that it visits, after which the processes would not share its memory.
