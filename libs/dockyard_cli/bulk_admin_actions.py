@@ -20,7 +20,7 @@ from dockyard_cli.admin_api import (
     is_refusal,
     transaction_path,
 )
-from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, idempotency_header
+from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, ApiResponseError, idempotency_header
 from dockyard_cli.options_and_output import EXIT_FAILED, print_result
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 from dockyard_cli.user_input import parse_name, trim
@@ -35,6 +35,8 @@ STATE_BY_ACTION = {"compensate": ""}
 STATUSES = ("running", "waiting", "compensating", "parked")
 # The outcome of a dry run that the coordinator has neither allowed nor refused.
 NOT_CHECKED = "not checked"
+# The outcome of an action that the service has neither confirmed nor refused.
+IN_DOUBT = "in doubt"
 
 TransactionFilter = Callable[[dict[str, Any], str], bool]
 
@@ -100,11 +102,13 @@ def run_bulk_action(
 
     errors = sum("error" in item for item in outcomes)
     not_checked = sum(item.get("outcome") == NOT_CHECKED for item in outcomes)
+    in_doubt = sum(item.get("outcome") == IN_DOUBT for item in outcomes)
     result = {
         "key": key,
         "dry_run": scope.dry_run,
         "done": len(outcomes) - errors,
-        "rejected": errors - not_checked,
+        "rejected": errors - not_checked - in_doubt,
+        "in_doubt": in_doubt,
         "not_checked": not_checked,
         "outcomes": outcomes,
     }
@@ -112,6 +116,13 @@ def run_bulk_action(
 
     if not_checked or (errors and not scope.dry_run):
         sys.exit(EXIT_FAILED)
+
+
+def describe_failure(error: DockyardError) -> dict[str, str]:
+    """Return the fields of a failed action's outcome. Only a status below 500 proves that it had no effect."""
+    if isinstance(error, ApiResponseError) and int(error.details["status"]) < 500:
+        return {"error": str(error)}
+    return {"outcome": IN_DOUBT, "error": f"{IN_DOUBT}: {error}"}
 
 
 def run_concurrently[T](requests: Sequence[Callable[[], T]]) -> list[T]:
@@ -200,7 +211,7 @@ def _apply_action(
         path = f"{transaction_path(transaction_id)}/{action}"
         response = api.post(path, body, header, REQUEST_TIMEOUT_SECONDS)
     except DockyardError as error:
-        return {**_summarise(tx), "error": str(error)}
+        return {**_summarise(tx), **describe_failure(error)}
 
     return {**_summarise(tx), "outcome": response["action"]["outcome"]}
 
@@ -234,6 +245,7 @@ def _render(action_type: str, result: dict[str, Any]) -> RenderableType:
 
     verb = f"would {action_type}" if result["dry_run"] else "done"
     not_checked = f", not checked {result['not_checked']}" if result["not_checked"] else ""
-    counts = f"{verb} {result['done']}, rejected {result['rejected']}{not_checked}"
+    in_doubt = f", in doubt {result['in_doubt']}" if result["in_doubt"] else ""
+    counts = f"{verb} {result['done']}, rejected {result['rejected']}{in_doubt}{not_checked}"
     summary = f"{counts}; idempotency key {result['key']}"
     return Group(table, PlainTextLine(summary))

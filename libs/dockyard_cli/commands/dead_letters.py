@@ -17,9 +17,11 @@ from dockyard_cli.admin_api import AdminApi, find_admin_apis, parse_object, quer
 from dockyard_cli.api_client import find_platform
 from dockyard_cli.bulk_admin_actions import (
     DEFAULT_BULK_LIMIT,
+    IN_DOUBT,
     BulkLimitOption,
     DryRunOption,
     check_selection,
+    describe_failure,
     list_items,
     parse_filters,
     run_concurrently,
@@ -207,7 +209,7 @@ def _retry_all(
     dry_run: bool,
     as_json: bool,
 ) -> None:
-    """Queue dead letters for a retry, print the outcome of each, and exit with code 1 if the service refuses any."""
+    """Queue dead letters for a retry, print the outcome of each, and exit with code 1 unless all are queued."""
     verb = "would retry" if dry_run else "queued"
 
     def queue(message: dict[str, Any]) -> dict[str, Any]:
@@ -216,18 +218,21 @@ def _retry_all(
             if not dry_run:
                 api.post(f"/v1/messages/{message['message_id']}/retry", body)
         except DockyardError as error:
-            return {**summary, "error": str(error)}
+            return {**summary, **describe_failure(error)}
         return {**summary, "outcome": verb}
 
     outcomes = run_concurrently([partial(queue, message) for message in messages])
-    rejected = sum("error" in item for item in outcomes)
-    done = len(outcomes) - rejected
+    done = sum("error" not in item for item in outcomes)
+    in_doubt = sum(item.get("outcome") == IN_DOUBT for item in outcomes)
+    rejected = len(outcomes) - done - in_doubt
 
-    result = {"dry_run": dry_run, "done": done, "rejected": rejected, "outcomes": outcomes}
-    summary = PlainTextLine(f"{verb} {done}, rejected {rejected}")
+    counts = {"done": done, "rejected": rejected, "in_doubt": in_doubt}
+    result = {"dry_run": dry_run, **counts, "outcomes": outcomes}
+    doubts = f", in doubt {in_doubt}" if in_doubt else ""
+    summary = PlainTextLine(f"{verb} {done}, rejected {rejected}{doubts}")
     print_result(result, as_json, lambda: Group(_outcomes_table(outcomes), summary))
 
-    if rejected:
+    if rejected or in_doubt:
         sys.exit(EXIT_FAILED)
 
 

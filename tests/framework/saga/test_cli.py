@@ -105,6 +105,27 @@ async def test_bulk_action_reports_an_outcome_per_transaction(
     assert unmatched["outcomes"] == []
 
 
+async def test_an_action_whose_response_is_lost_is_not_called_rejected(
+    trips: Trips, hotels: FakeParticipant
+) -> None:
+    await trips.park_compensating(hotels)
+
+    async def proxy(scope, receive, send):
+        async def lose_response(message):
+            await send(message | {"status": 504} if "status" in message else message)
+
+        is_action = scope.get("method") == "POST"
+        await trips.service.admin_app(scope, receive, lose_response if is_action else send)
+
+    async with serve_http(proxy) as client:
+        url = str(client.base_url).rstrip("/")
+        cli = TransactionCliRunner(url, ISSUER.issue("olga", ["operator"]))
+        retried = await cli.run("retry", *AUDIT_ARGS, "--where", "status=parked")
+
+    assert "done 0, rejected 0, in doubt 1" in retried.stdout
+    assert retried.returncode == 1
+
+
 async def test_a_dry_run_that_the_coordinator_lacks_is_not_called_rejected(
     trips: Trips, hotels: FakeParticipant
 ) -> None:

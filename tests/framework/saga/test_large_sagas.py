@@ -22,7 +22,7 @@ async def test_large_sagas_wait_for_room_and_then_run_in_order():
         await run_until_idle()
         assert list(harness.scheduler.drivers) == [f"o{n:02}" for n in range(8)]
 
-        # The clock stands still, so the end of a saga must start the next.
+        # No time passes, so the end of a saga must start the next.
         proceed.set()
         for _ in range(10):
             await run_until_idle()
