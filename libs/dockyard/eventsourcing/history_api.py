@@ -2,7 +2,7 @@
 
 import json
 from annotationlib import Format, get_annotations
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import Annotated, Any
@@ -62,9 +62,9 @@ def history_router(repositories: Mapping[type[Aggregate], Repository[Any]]) -> A
         """Return the last 100 events of an aggregate, each with the state after it. They may contain personal data."""
         for cls, repository in repositories.items():
             with suppress(NotFoundError):
-                aggregate = cls(aggregate_id)
-                events = await repository.history(aggregate_id)
-                versions = list(_replay(aggregate, events))
+                latest = (await repository.get(aggregate_id)).version
+                events = repository.read_until(aggregate_id, latest)
+                versions = [item async for item in _replay(cls(aggregate_id), events, latest)]
                 return AggregateHistoryOut(
                     aggregate_id=aggregate_id,
                     aggregate_type=definition_of(cls).name,
@@ -76,10 +76,12 @@ def history_router(repositories: Mapping[type[Aggregate], Repository[Any]]) -> A
     return routes
 
 
-def _replay(aggregate: Aggregate, events: Sequence[RecordedEvent]) -> Iterator[AggregateVersionOut]:
-    for event in events:
+async def _replay(
+    aggregate: Aggregate, events: AsyncIterator[RecordedEvent], latest: int
+) -> AsyncIterator[AggregateVersionOut]:
+    async for event in events:
         advance(aggregate, event.data)
-        if event.version > len(events) - MAX_VERSIONS:
+        if event.version > latest - MAX_VERSIONS:
             yield AggregateVersionOut(
                 version=event.version,
                 type=event.type,

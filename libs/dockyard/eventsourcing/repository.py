@@ -10,7 +10,7 @@ from dockyard.errors import NotFoundError, UnavailableError
 from dockyard.eventsourcing import tracking
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of, make_read_only
 from dockyard.eventsourcing.events import RecordedEvent
-from dockyard.eventsourcing.loading import load_aggregates, replay_pages, to_recorded
+from dockyard.eventsourcing.loading import PAGE_SIZE, load_aggregates, replay_pages, to_recorded
 from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
 from dockyard.eventsourcing.watching import AggregateWatcher
 
@@ -71,6 +71,16 @@ class Repository[A: Aggregate]:
         if aggregate_id not in streams:
             raise tracking.not_found_error(self._cls, aggregate_id)
         return [to_recorded(self._cls, event) for event in streams[aggregate_id]]
+
+    async def read_until(self, aggregate_id: str, version: int) -> AsyncIterator[RecordedEvent]:
+        """Yield an aggregate's events up to a version, which are read in pages."""
+        after = 0
+        while page := await self._load_versions(
+            aggregate_id, after, min(version, after + PAGE_SIZE)
+        ):
+            after = page[-1].version
+            for event in page:
+                yield to_recorded(self._cls, event)
 
     async def wait_for(
         self, aggregate_id: str, until: Callable[[A], object], timeout_seconds: float

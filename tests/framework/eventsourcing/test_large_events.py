@@ -16,6 +16,7 @@ from tests.framework.eventsourcing.rebuilds import rebuild
 from tests.framework.eventsourcing.trips import TripService
 from tests.support.running_service import rows, run_service
 from tests.support.temp_databases import DatabaseFactory
+from tests.support.tokens import bearer
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS, until
 
 MIB = 1024 * 1024
@@ -120,6 +121,20 @@ async def test_an_aggregate_is_loaded_in_pages(
 
     assert (current.version, current.length) == (17, len("".join(CITIES)))
     assert (past.version, past.length) == (16, len("".join(CITIES[:16])))
+    assert max(read_sizes) <= MAX_READ_BYTES
+
+
+async def test_an_operator_reads_a_history_in_pages(url: str, read_sizes: list[int]) -> None:
+    service: Service[Any] = Service("diaries")
+    service.repository(Diary)
+
+    async with run_service(service, url) as running:
+        await write(service, Diary("d1"), [*CITIES, *["Bern"] * 100])
+        headers = bearer("olga", "operator:events")
+        history = (await running.admin_http.get("/v1/aggregates/d1", headers=headers)).json()
+
+    assert [item["version"] for item in history["versions"]] == list(range(18, 118))
+    assert history["versions"][-1]["state"]["length"] == len("".join(CITIES)) + 400
     assert max(read_sizes) <= MAX_READ_BYTES
 
 
