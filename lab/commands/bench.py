@@ -4,19 +4,19 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-import uvloop
+lazy import uvloop
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli import JsonOption
-from dockyard_cli.remote_deployment import audit_database_urls
-from lab.chosen_platform import ExplicitHomeOption
-from lab.load.benchmark import Benchmark, BenchmarkResult, run_benchmark
-from lab.load.concurrency_sweep import ConcurrencySweepResult, run_sweep
 from lab.load.order_generator import OrderSize
-from lab.load.result_tables import render_result
-from lab.report import Reporter
-from lab.runner import POSTGRES, attach_runner
 from shop.coordination_modes import CoordinationMode
+lazy from dockyard_cli import JsonOption
+lazy from dockyard_cli.remote_deployment import audit_database_urls
+lazy from lab.chosen_platform import ExplicitHomeOption
+lazy from lab.load.benchmark import Benchmark, BenchmarkResult, run_benchmark
+lazy from lab.load.concurrency_sweep import ConcurrencySweepResult, run_sweep
+lazy from lab.load.result_tables import render_result
+lazy from lab.report import Reporter
+lazy from lab.runner import POSTGRES, attach_runner
 
 MAX_CONCURRENCY = 1000
 # Options that are valid only without --sweep, and options that are valid only with it.

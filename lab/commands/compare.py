@@ -3,16 +3,16 @@
 from typing import Annotated
 
 import typer
-import uvloop
+lazy import uvloop
 
-from dockyard_cli import JsonOption
-from dockyard_cli.local.options import PlatformOptions
-from lab.compare.comparison import Comparison
-from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
-from lab.compare.result_table import render_comparison
-from lab.load.closed_loop import ALL_MODES
-from lab.report import PlotOption, Reporter
-from lab.runner import Runner, start_runner
+lazy from dockyard_cli import JsonOption
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from lab.compare.comparison import Comparison
+lazy from lab.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
+lazy from lab.compare.result_table import render_comparison
+lazy from lab.load.closed_loop import ALL_MODES
+lazy from lab.report import PlotOption, Reporter
+lazy from lab.runner import Runner, start_runner
 
 MAX_ORDERS = 100_000
 

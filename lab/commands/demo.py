@@ -4,17 +4,23 @@ from collections import Counter
 from typing import Annotated, Any
 
 import typer
-import uvloop
 from rich.console import Console, Group, RenderableType
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+lazy import uvloop
+lazy from rich.progress import (
+    BarColumn,
+    MofNCompleteColumn,
+    Progress,
+    TextColumn,
+    TimeElapsedColumn,
+)
 
-from dockyard_cli import JsonOption, PlainTextLine, PlatformEndpoints, ResponsiveTable
-from dockyard_cli.local.platform import LocalPlatform
-from lab.chosen_platform import ExplicitHomeOption, address_hints
-from lab.load.crash_recovery_demo import DemoResult, run_demo
-from lab.report import Reporter
-from lab.runner import Runner, attach_runner
 from shop.coordination_modes import CoordinationMode
+lazy from dockyard_cli import JsonOption, PlainTextLine, PlatformEndpoints, ResponsiveTable
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from lab.chosen_platform import ExplicitHomeOption, address_hints
+lazy from lab.load.crash_recovery_demo import DemoResult, run_demo
+lazy from lab.report import Reporter
+lazy from lab.runner import Runner, attach_runner
 
 MAX_ORDERS = 100_000
 # Without a terminal there is no progress bar, so a progress line is printed after this many orders.

@@ -7,12 +7,12 @@ from typing import Annotated
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard_cli import JsonOption, PlainTextLine, ResponsiveTable, exit_codes_help
 from lab.drill.overload import MIN_OVERLOAD_SECONDS
-from lab.drill.registry import DRILLS
-from lab.drill.report import DrillReport, DrillResult, format_metric
-from lab.load.goodput import RAMP_UP_SECONDS
-from lab.report import PlotOption, Reporter
+lazy from dockyard_cli import JsonOption, PlainTextLine, ResponsiveTable, exit_codes_help
+lazy from lab.drill.registry import DRILLS
+lazy from lab.drill.report import DrillReport, DrillResult, format_metric
+lazy from lab.load.goodput import RAMP_UP_SECONDS
+lazy from lab.report import PlotOption, Reporter
 
 SUMMARIES = {
     "overload": f"Send three times the platform's capacity for at least {MIN_OVERLOAD_SECONDS} s, and check goodput.",

@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
-from dockyard_cli.commands.new import print_lines
 from dockyard_cli.options_and_output import JsonOption
 from dockyard_cli.user_input import parse_path
-from lab.new_shop.project import create_shop
+lazy from dockyard_cli.commands.new import print_lines
+lazy from lab.new_shop.project import create_shop
 
 
 def shop(

@@ -14,7 +14,6 @@ from typing import Annotated
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard import UnavailableError
 from dockyard_cli import (
     EXIT_FAILED,
     HomeOption,
@@ -29,9 +28,10 @@ from dockyard_cli import (
 )
 from dockyard_cli.user_input import parse_names
 from lab.tour.audience import Audience, Event
-from lab.tour.lab import Lab
-from lab.tour.registry import SCENARIOS, STOPS
-from lab.tour.stop import Outcome, Stop, Verdict, visit
+lazy from dockyard import UnavailableError
+lazy from lab.tour.lab import Lab
+lazy from lab.tour.registry import SCENARIOS, STOPS
+lazy from lab.tour.stop import Outcome, Stop, Verdict, visit
 
 WIDTH = 80
 TIME_WIDTH = 8

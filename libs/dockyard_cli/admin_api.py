@@ -12,10 +12,8 @@ from pathlib import Path
 from typing import Any, Literal
 from urllib.parse import quote
 
-import msgspec
+lazy import msgspec
 
-from dockyard.auth.identity import OPERATOR
-from dockyard.clock import is_sortable_id
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
 from dockyard_cli.api_client import (
     REQUEST_TIMEOUT_SECONDS,
@@ -27,6 +25,8 @@ from dockyard_cli.api_client import (
 )
 from dockyard_cli.options_and_output import print_stderr
 from dockyard_cli.user_input import parse_base_url, trim
+lazy from dockyard.auth.identity import OPERATOR
+lazy from dockyard.clock import is_sortable_id
 
 PROJECTIONS_PATH = "/v1/projections"
 TRANSACTIONS_PATH = "/v1/transactions"

@@ -7,27 +7,27 @@ from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import urlsplit
 
-import httpx
 import typer
+lazy import httpx
 
-from dockyard.clock import IdGenerator, SystemClock
 from dockyard.errors import DockyardError, InvalidRequestError, UnavailableError, format_error
-from dockyard.validation import IDEMPOTENCY_KEY
 from dockyard_cli.bundled_system import NOT_RUNNING_MESSAGE, is_bundled_selected
-from dockyard_cli.credentials import (
+from dockyard_cli.options_and_output import print_stderr
+from dockyard_cli.system import FILE_NAME, HOST, describe_missing_file, find_file
+from dockyard_cli.user_input import trim
+lazy from dockyard.clock import IdGenerator, SystemClock
+lazy from dockyard.validation import IDEMPOTENCY_KEY
+lazy from dockyard_cli.credentials import (
     bearer_headers,
     describe_token_problem,
     environment_token,
     tls_verify,
 )
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.local.platform_home import PlatformHomeDirectory, homes_directory
-from dockyard_cli.local.service_config import claim_free_offset
-from dockyard_cli.options_and_output import print_stderr
-from dockyard_cli.remote_deployment import PlatformEndpoints, RemoteDeployment
-from dockyard_cli.system import FILE_NAME, HOST, describe_missing_file, find_file
-from dockyard_cli.user_input import trim
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from dockyard_cli.local.platform_home import PlatformHomeDirectory, homes_directory
+lazy from dockyard_cli.local.service_config import claim_free_offset
+lazy from dockyard_cli.remote_deployment import PlatformEndpoints, RemoteDeployment
 
 IDEMPOTENCY_KEY_HEADER = "Idempotency-Key"
 REQUEST_TIMEOUT_SECONDS = 10.0

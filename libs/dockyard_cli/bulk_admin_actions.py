@@ -13,17 +13,21 @@ import typer
 from rich.console import Group, RenderableType
 
 from dockyard.errors import DockyardError
-from dockyard_cli.admin_api import (
+from dockyard_cli.options_and_output import EXIT_FAILED, print_result
+from dockyard_cli.tables import PlainTextLine, ResponsiveTable
+from dockyard_cli.user_input import parse_name, trim
+lazy from dockyard_cli.admin_api import (
     TRANSACTIONS_PATH,
     AdminApi,
     explain_missing_route,
     is_refusal,
     transaction_path,
 )
-from dockyard_cli.api_client import IDEMPOTENCY_KEY_HEADER, ApiResponseError, idempotency_header
-from dockyard_cli.options_and_output import EXIT_FAILED, print_result
-from dockyard_cli.tables import PlainTextLine, ResponsiveTable
-from dockyard_cli.user_input import parse_name, trim
+lazy from dockyard_cli.api_client import (
+    IDEMPOTENCY_KEY_HEADER,
+    ApiResponseError,
+    idempotency_header,
+)
 
 PAGE_SIZE = 200
 # Maximum requests in flight. Each one uses a database transaction in the coordinator.

@@ -13,14 +13,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from functools import cache
 
-from joserfc.errors import JoseError
+lazy from joserfc.errors import JoseError
 
-from dockyard.auth import DevelopmentIssuer
 from dockyard.errors import InvalidRequestError, StartupError
-from dockyard.network.certificates import CertificateStore, get_certificate_store
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.system import System
 from dockyard_cli.user_input import parse_path, parse_token
+lazy from dockyard.auth import DevelopmentIssuer
+lazy from dockyard.network.certificates import CertificateStore, get_certificate_store
 
 TOKEN_ENV = "DOCKYARD_TOKEN"
 # The syntax of a bearer token (RFC 6750 §2.1).

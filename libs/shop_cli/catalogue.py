@@ -5,7 +5,8 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard_cli import (
+from shop_cli.options import SignedInClient, format_money, parse_code, parse_quantities, sign_in
+lazy from dockyard_cli import (
     AfterOption,
     ApiResponseError,
     HomeOption,
@@ -18,9 +19,8 @@ from dockyard_cli import (
     print_stderr,
     render_page,
 )
-from shop.money import Money
-from shop.scopes import CARRIERS, CATALOGUE
-from shop_cli.options import SignedInClient, format_money, parse_code, parse_quantities, sign_in
+lazy from shop.money import Money
+lazy from shop.scopes import CARRIERS, CATALOGUE
 
 
 def register(app: typer.Typer) -> None:

@@ -16,9 +16,9 @@ from dockyard_cli import (
     exit_codes_help,
     print_result,
 )
-from shop.scopes import CUSTOMERS
-from shop_cli.options import sign_in
-from shop_cli.order import OrderUrlOption, WaitOption
+lazy from shop.scopes import CUSTOMERS
+lazy from shop_cli.options import sign_in
+lazy from shop_cli.order import OrderUrlOption, WaitOption
 
 EXIT_CODES = {"completed": 0, "in-progress": EXIT_PENDING, "failed": EXIT_FAILED}
 

@@ -6,8 +6,8 @@ import secrets
 import typer
 from rich.console import Group
 
-from dockyard_cli import JsonOption, PlainTextLine, print_result
-from shop.envelope_encryption import generate_key_pair
+lazy from dockyard_cli import JsonOption, PlainTextLine, print_result
+lazy from shop.envelope_encryption import generate_key_pair
 
 
 def register(app: typer.Typer) -> None:

@@ -7,8 +7,8 @@ from typing import Any
 
 import typer
 
-from dockyard_cli import auth_headers_at, find_platform, request_json, request_json_and_headers
-from shop.money import Money
+lazy from dockyard_cli import auth_headers_at, find_platform, request_json, request_json_and_headers
+lazy from shop.money import Money
 
 # How much longer than its `Prefer: wait` a request may take.
 RESPONSE_MARGIN_SECONDS = 10

@@ -1,17 +1,16 @@
 """The `dockyard order` commands, which place, inspect, ship and cancel orders."""
 
-import asyncio
 import sys
 from collections.abc import Mapping
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import quote
+lazy import asyncio
 
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard import RejectedError, format_error
 from dockyard_cli import (
     EXIT_FAILED,
     EXIT_PENDING,
@@ -32,11 +31,12 @@ from dockyard_cli import (
     render_timeline,
 )
 from shop.coordination_modes import CoordinationMode
-from shop.scopes import ORDERS
 from shop_cli.options import format_money, parse_code, parse_quantities, sign_in
-from shop_cli.order_dispatch import SHIPPING_SCOPES, ship_order
-from shop_cli.order_ids import resolve_order_id
-from shop_cli.order_steps import describe_confirmation, follow_order
+lazy from dockyard import RejectedError, format_error
+lazy from shop.scopes import ORDERS
+lazy from shop_cli.order_dispatch import SHIPPING_SCOPES, ship_order
+lazy from shop_cli.order_ids import resolve_order_id
+lazy from shop_cli.order_steps import describe_confirmation, follow_order
 
 MAX_WAIT_SECONDS = 60
 # Most checkouts end within this time, and then need no polling.

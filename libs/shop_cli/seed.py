@@ -1,7 +1,7 @@
 """The `dockyard seed` command, which loads sample products and carriers."""
 
-import asyncio
 from typing import Annotated
+lazy import asyncio
 
 import typer
 from rich.console import Group, RenderableType
@@ -15,7 +15,7 @@ from dockyard_cli import (
     find_platform,
     print_result,
 )
-from shop_cli import sample_data
+lazy from shop_cli import sample_data
 
 SEED_TIMEOUT_SECONDS = 120.0
 

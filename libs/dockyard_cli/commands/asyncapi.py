@@ -4,9 +4,9 @@ import json
 
 import typer
 
-from dockyard_cli.asyncapi.document import describe_system
 from dockyard_cli.options_and_output import JsonOption, print_line
 from dockyard_cli.system import System
+lazy from dockyard_cli.asyncapi.document import describe_system
 
 
 def register(app: typer.Typer) -> None:

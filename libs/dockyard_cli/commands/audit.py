@@ -1,17 +1,13 @@
 """The `dockyard audit` command, which checks a system's invariants against its databases."""
 
-import asyncio
 import sys
 from collections import Counter
 from typing import Annotated, Any
+lazy import asyncio
 
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard.audit import audit as run_audit
-from dockyard.audit.scan import AuditReport
-from dockyard_cli.api_client import find_platform
-from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -20,9 +16,13 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
-from dockyard_cli.remote_deployment import audit_database_urls
 from dockyard_cli.system import System, find_file
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
+lazy from dockyard.audit import audit as run_audit
+lazy from dockyard.audit.scan import AuditReport
+lazy from dockyard_cli.api_client import find_platform
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from dockyard_cli.remote_deployment import audit_database_urls
 
 # Maximum findings in text output. --json includes all of them.
 MAX_DISPLAY_ROWS = 50

@@ -8,36 +8,36 @@ from typing import Annotated, Any
 
 import grpc
 import typer
-from google.protobuf import json_format
-from google.protobuf.descriptor import MethodDescriptor
-from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.message import Message
-from google.protobuf.message_factory import GetMessageClass
-from google.rpc import error_details_pb2, status_pb2
-from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
+lazy from google.protobuf import json_format
+lazy from google.protobuf.descriptor import MethodDescriptor
+lazy from google.protobuf.descriptor_pool import DescriptorPool
+lazy from google.protobuf.message import Message
+lazy from google.protobuf.message_factory import GetMessageClass
+lazy from google.rpc import error_details_pb2, status_pb2
+lazy from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
-from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
+lazy from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
 from dockyard.errors import DockyardError, InvalidRequestError, NotFoundError, UnavailableError
-from dockyard.network.sockets import channel_credentials
-from dockyard.network.urls import GRPC_NO_PROXY
-from dockyard_cli.api_client import (
+from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
+from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result
+from dockyard_cli.user_input import parse_name, split_commas, trim
+lazy from dockyard.network.sockets import channel_credentials
+lazy from dockyard.network.urls import GRPC_NO_PROXY
+lazy from dockyard_cli.api_client import (
     TOKEN_ERROR_CODES,
     ScopesOption,
     auth_headers_at,
     find_platform,
     find_platform_at,
 )
-from dockyard_cli.credentials import (
+lazy from dockyard_cli.credentials import (
     TOKEN_ENV,
     describe_token_problem,
     environment_token,
     load_client_certificates,
 )
-from dockyard_cli.escaping import escape_unprintable, escape_unprintable_json
-from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result
-from dockyard_cli.user_input import parse_name, split_commas, trim
 
 CALL_TIMEOUT_SECONDS = 65.0
 CONNECT_TIMEOUT_SECONDS = 5.0

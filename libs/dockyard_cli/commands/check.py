@@ -8,19 +8,19 @@ from typing import Annotated
 import typer
 from rich.console import Group
 
-from dockyard_cli.check.compatibility import CheckFinding, find_changes
-from dockyard_cli.check.inspection import SystemInspection, inspect_system
-from dockyard_cli.check.snapshot_file import (
+from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result
+from dockyard_cli.system import System, SystemFileError
+from dockyard_cli.tables import PlainTextLine
+lazy from dockyard_cli.check.compatibility import CheckFinding, find_changes
+lazy from dockyard_cli.check.inspection import SystemInspection, inspect_system
+lazy from dockyard_cli.check.snapshot_file import (
     SnapshotFileError,
     get_snapshot_path,
     read_snapshot,
     write_snapshot,
 )
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import temporary_platform
-from dockyard_cli.options_and_output import EXIT_FAILED, JsonOption, exit_codes_help, print_result
-from dockyard_cli.system import System, SystemFileError
-from dockyard_cli.tables import PlainTextLine
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from dockyard_cli.local.platform import temporary_platform
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,10 +5,10 @@ from typing import Annotated
 import typer
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.api_client import find_platform
 from dockyard_cli.console.links import CONSOLE_URL_ENV, find_console_url, sign_in_link
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_result
 from dockyard_cli.user_input import parse_base_url
+lazy from dockyard_cli.api_client import find_platform
 
 
 def register(app: typer.Typer) -> None:

@@ -1,17 +1,17 @@
 """The `dockyard console serve` command, which runs the web console."""
 
-import asyncio
+lazy import asyncio
 
 import typer
 
 from dockyard.errors import InvalidRequestError, StartupError
-from dockyard.settings import InvalidSettingsError, load_settings
-from dockyard.telemetry.logs import configure_logging
-from dockyard_cli.console import server
-from dockyard_cli.console.settings import ConsoleSettings
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.options_and_output import HomeOption, JsonOption
 from dockyard_cli.system import System
+lazy from dockyard.settings import InvalidSettingsError, load_settings
+lazy from dockyard.telemetry.logs import configure_logging
+lazy from dockyard_cli.console import server
+lazy from dockyard_cli.console.settings import ConsoleSettings
 
 
 def register(app: typer.Typer) -> None:

@@ -11,10 +11,7 @@ from urllib.parse import quote
 import typer
 from rich.console import Group
 
-from dockyard.auth.identity import OPERATOR
 from dockyard.errors import DockyardError, InvalidRequestError
-from dockyard_cli.admin_api import AdminApi, find_admin_apis, parse_object, query_services
-from dockyard_cli.api_client import find_platform
 from dockyard_cli.bulk_admin_actions import (
     DEFAULT_BULK_LIMIT,
     IN_DOUBT,
@@ -36,6 +33,9 @@ from dockyard_cli.options_and_output import (
 )
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 from dockyard_cli.user_input import parse_name
+lazy from dockyard.auth.identity import OPERATOR
+lazy from dockyard_cli.admin_api import AdminApi, find_admin_apis, parse_object, query_services
+lazy from dockyard_cli.api_client import find_platform
 
 ServiceArgument = Annotated[
     str, typer.Argument(callback=parse_name, help="Name of the service that has the dead letter.")

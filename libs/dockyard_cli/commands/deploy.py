@@ -1,18 +1,15 @@
 """The commands that prepare a deployment: `dockyard deploy generate`, `secrets create` and `databases create`."""
 
-import asyncio
 import sys
 from contextlib import redirect_stdout
 from functools import partial
 from pathlib import Path
 from typing import Annotated
+lazy import asyncio
 
 import typer
 from rich.console import Group
 
-from dockyard.network.urls import is_host_port
-from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
-from dockyard_cli.deployment_secrets import SecretsDirectory
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     JsonOption,
@@ -21,10 +18,13 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
-from dockyard_cli.redis_rules import SENTINEL_RULES, service_rules
 from dockyard_cli.system import NO_SERVICES, System, require_file
 from dockyard_cli.tables import PlainTextLine
 from dockyard_cli.user_input import parse_path, trim
+lazy from dockyard.network.urls import is_host_port
+lazy from dockyard_cli.deployment import apply_changes, find_changes, find_changes_to_add
+lazy from dockyard_cli.deployment_secrets import SecretsDirectory
+lazy from dockyard_cli.redis_rules import SENTINEL_RULES, service_rules
 
 DirectoryArgument = Annotated[
     Path,

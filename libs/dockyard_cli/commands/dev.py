@@ -11,22 +11,7 @@ from typing import Annotated
 
 import typer
 
-from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard_cli.api_client import find_platform
-from dockyard_cli.commands.up import (
-    PortOffsetOption,
-    SeedOption,
-    SettingsOption,
-    load_sample_data,
-    parse_settings,
-    services_with_issuer,
-)
-from dockyard_cli.development.output import MergedOutput
-from dockyard_cli.development.session import DevelopmentSession
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.local.service_config import process_environ
 from dockyard_cli.options_and_output import (
     HomeOption,
     JsonOption,
@@ -38,6 +23,21 @@ from dockyard_cli.options_and_output import (
 from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System
 from dockyard_cli.user_input import parse_names
+lazy from dockyard.clock import SystemClock
+lazy from dockyard_cli.api_client import find_platform
+lazy from dockyard_cli.commands.up import (
+    PortOffsetOption,
+    SeedOption,
+    SettingsOption,
+    load_sample_data,
+    parse_settings,
+    services_with_issuer,
+)
+lazy from dockyard_cli.development.output import MergedOutput
+lazy from dockyard_cli.development.session import DevelopmentSession
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from dockyard_cli.local.service_config import process_environ
 
 # How long a service may stay at a breakpoint.
 BREAKPOINT_SECONDS = 3600

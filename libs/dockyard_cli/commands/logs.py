@@ -8,10 +8,6 @@ from typing import Annotated
 import typer
 
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.local import logfiles, state
-from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from dockyard_cli.local.polling import pause
-from dockyard_cli.local.service_config import service_name
 from dockyard_cli.options_and_output import (
     HomeOption,
     JsonOption,
@@ -20,6 +16,10 @@ from dockyard_cli.options_and_output import (
     print_wrapped,
 )
 from dockyard_cli.user_input import parse_name, split_commas
+lazy from dockyard_cli.local import logfiles, state
+lazy from dockyard_cli.local.platform_home import PlatformHomeDirectory
+lazy from dockyard_cli.local.polling import pause
+lazy from dockyard_cli.local.service_config import service_name
 
 # Ids have the form PREFIX_VALUE.
 ID_PATTERN = re.compile(r"[a-z]+_\w|[0-9a-f]{32}$")

@@ -9,13 +9,8 @@ from typing import Annotated, Any
 
 import typer
 
-from dockyard import Service
-from dockyard.db.schema import merge_heads
 from dockyard.errors import StartupError
 from dockyard_cli.errors import HostEnvironmentError
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import temporary_platform
-from dockyard_cli.local.run_migrations import describe_error
 from dockyard_cli.options_and_output import (
     JsonOption,
     ServiceArgument,
@@ -24,6 +19,11 @@ from dockyard_cli.options_and_output import (
     print_stderr,
 )
 from dockyard_cli.system import NO_SERVICES, System, SystemFileError
+lazy from dockyard import Service
+lazy from dockyard.db.schema import merge_heads
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from dockyard_cli.local.platform import temporary_platform
+lazy from dockyard_cli.local.run_migrations import describe_error
 
 
 def register(app: typer.Typer) -> None:

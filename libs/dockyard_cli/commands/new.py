@@ -12,9 +12,12 @@ import typer
 
 from dockyard_cli.bundled_system import find_plugin
 from dockyard_cli.escaping import escape_unprintable
-from dockyard_cli.generator.framework import Framework, VendorResult, vendor_framework
-from dockyard_cli.generator.project import create_project
-from dockyard_cli.generator.service import (
+from dockyard_cli.options_and_output import JsonOption, print_line, print_result, print_wrapped
+from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, require_file
+from dockyard_cli.user_input import parse_path
+lazy from dockyard_cli.generator.framework import Framework, VendorResult, vendor_framework
+lazy from dockyard_cli.generator.project import create_project
+lazy from dockyard_cli.generator.service import (
     COORDINATOR,
     PARTICIPANT,
     NewService,
@@ -23,9 +26,6 @@ from dockyard_cli.generator.service import (
     choose_caller,
     describe_step,
 )
-from dockyard_cli.options_and_output import JsonOption, print_line, print_result, print_wrapped
-from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, require_file
-from dockyard_cli.user_input import parse_path
 
 MARKDOWN_LINK = re.compile(r"\[([^]]+)\]\([^)]+\)")
 

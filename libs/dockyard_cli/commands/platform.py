@@ -1,27 +1,14 @@
 """The `dockyard down`, `restart`, `status`, `fault` and `install-servers` commands, which manage a local instance."""
 
-import asyncio
 import signal
 from collections.abc import Iterator
 from typing import Annotated, Literal
+lazy import asyncio
 
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError
-from dockyard_cli.api_client import find_platform, not_running_message
-from dockyard_cli.local.faults import Fault, find_service_process, inject
-from dockyard_cli.local.install_servers import install_missing_servers
-from dockyard_cli.local.migrate import MigrationTask, get_urls, migrate_all
-from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from dockyard_cli.local.status import (
-    PlatformStatusReport,
-    ProcessStatusReport,
-    get_deployment_status,
-    get_local_status,
-)
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
     HomeOption,
@@ -31,10 +18,23 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
-from dockyard_cli.remote_deployment import RemoteDeployment
 from dockyard_cli.system import System, find_file
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 from dockyard_cli.user_input import parse_name, parse_names
+lazy from dockyard.clock import SystemClock
+lazy from dockyard_cli.api_client import find_platform, not_running_message
+lazy from dockyard_cli.local.faults import Fault, find_service_process, inject
+lazy from dockyard_cli.local.install_servers import install_missing_servers
+lazy from dockyard_cli.local.migrate import MigrationTask, get_urls, migrate_all
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from dockyard_cli.local.platform_home import PlatformHomeDirectory
+lazy from dockyard_cli.local.status import (
+    PlatformStatusReport,
+    ProcessStatusReport,
+    get_deployment_status,
+    get_local_status,
+)
+lazy from dockyard_cli.remote_deployment import RemoteDeployment
 
 MEBIBYTE = 1024 * 1024
 # Consumers and projections poll every few seconds, so a smaller lag is normal.

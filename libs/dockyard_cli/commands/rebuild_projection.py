@@ -7,16 +7,7 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard.clock import SystemClock
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard_cli.admin_api import PROJECTIONS_PATH, AdminApi, admin_api_at, discover_services
-from dockyard_cli.api_client import (
-    AdminUrlOption,
-    ApiResponseError,
-    IdempotencyKeyOption,
-    idempotency_header,
-)
-from dockyard_cli.local.polling import pause
 from dockyard_cli.options_and_output import (
     HomeOption,
     JsonOption,
@@ -24,6 +15,15 @@ from dockyard_cli.options_and_output import (
     print_result,
     print_stderr,
 )
+lazy from dockyard.clock import SystemClock
+lazy from dockyard_cli.admin_api import PROJECTIONS_PATH, AdminApi, admin_api_at, discover_services
+lazy from dockyard_cli.api_client import (
+    AdminUrlOption,
+    ApiResponseError,
+    IdempotencyKeyOption,
+    idempotency_header,
+)
+lazy from dockyard_cli.local.polling import pause
 
 # A service responds to each rebuild request within a few seconds.
 REQUEST_TIMEOUT_SECONDS = 30.0

@@ -5,9 +5,9 @@ from typing import Annotated
 import typer
 
 from dockyard.auth.development import LIFETIME_SECONDS
-from dockyard_cli.api_client import ScopesOption, find_platform
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_line, print_result
 from dockyard_cli.user_input import split_commas
+lazy from dockyard_cli.api_client import ScopesOption, find_platform
 
 
 def register(app: typer.Typer) -> None:

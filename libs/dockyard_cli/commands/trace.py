@@ -10,20 +10,7 @@ from typing import Annotated, Any
 import typer
 from rich.console import Group, RenderableType
 
-from dockyard.clock import SystemClock, is_sortable_id
 from dockyard.errors import DockyardError, NotFoundError, UnavailableError
-from dockyard.telemetry import names
-from dockyard_cli.admin_api import (
-    find_coordinators,
-    find_owner,
-    resolve_transaction_id,
-    transaction_path,
-)
-from dockyard_cli.api_client import ApiResponseError
-from dockyard_cli.console.links import jaeger_link
-from dockyard_cli.local.platform_home import PlatformHomeDirectory
-from dockyard_cli.local.polling import wait_until
-from dockyard_cli.local.state import load, traces_endpoint
 from dockyard_cli.options_and_output import (
     HomeOption,
     JsonOption,
@@ -32,10 +19,23 @@ from dockyard_cli.options_and_output import (
     print_result,
 )
 from dockyard_cli.tables import PlainTextLine
-from dockyard_cli.timelines import render_wait
-from dockyard_cli.traces.store import SpanStore
-from dockyard_cli.traces.trace_tree import TraceTree, find_traces, load_trace, name_spans
-from dockyard_cli.traces.waterfall import NS_PER_MS, WaterfallChart
+lazy from dockyard.clock import SystemClock, is_sortable_id
+lazy from dockyard.telemetry import names
+lazy from dockyard_cli.admin_api import (
+    find_coordinators,
+    find_owner,
+    resolve_transaction_id,
+    transaction_path,
+)
+lazy from dockyard_cli.api_client import ApiResponseError
+lazy from dockyard_cli.console.links import jaeger_link
+lazy from dockyard_cli.local.platform_home import PlatformHomeDirectory
+lazy from dockyard_cli.local.polling import wait_until
+lazy from dockyard_cli.local.state import load, traces_endpoint
+lazy from dockyard_cli.timelines import render_wait
+lazy from dockyard_cli.traces.store import SpanStore
+lazy from dockyard_cli.traces.trace_tree import TraceTree, find_traces, load_trace, name_spans
+lazy from dockyard_cli.traces.waterfall import NS_PER_MS, WaterfallChart
 
 # Services export a span within half a second of its end, so a trace with no new span for this long is complete.
 QUIET_PERIOD_SECONDS = 1.0

@@ -21,13 +21,6 @@ from dockyard_cli.admin_api import (
     resolve_transaction_id,
     transaction_path,
 )
-from dockyard_cli.api_client import (
-    AdminUrlOption,
-    AfterOption,
-    IdempotencyKeyOption,
-    LimitOption,
-    idempotency_header,
-)
 from dockyard_cli.bulk_admin_actions import (
     DEFAULT_BULK_LIMIT,
     WHERE_HELP,
@@ -49,7 +42,14 @@ from dockyard_cli.options_and_output import (
 )
 from dockyard_cli.system import System, find_file
 from dockyard_cli.tables import ResponsiveTable, render_page
-from dockyard_cli.timelines import render_timeline
+lazy from dockyard_cli.api_client import (
+    AdminUrlOption,
+    AfterOption,
+    IdempotencyKeyOption,
+    LimitOption,
+    idempotency_header,
+)
+lazy from dockyard_cli.timelines import render_timeline
 
 IdArgument = Annotated[
     str | None,

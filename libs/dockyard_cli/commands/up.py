@@ -1,32 +1,32 @@
 """The `dockyard up` command, which starts a local instance."""
 
-import asyncio
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pkgutil import resolve_name
 from typing import Annotated, Any
+lazy import asyncio
 
 import typer
-from opentelemetry import trace
 from rich.console import Group
+lazy from opentelemetry import trace
 
-from dockyard.clock import SystemClock
 from dockyard.errors import DockyardError
-from dockyard.telemetry.logs import configure_logging
-from dockyard_cli.console.links import sign_in_link
-from dockyard_cli.credentials import TOKEN_ENV, environment_token, with_admin_scheme
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
-from dockyard_cli.local.logfiles import open_append
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.service_config import MAX_PORT_OFFSET, PORT_SETTINGS, has_issuer
-from dockyard_cli.local.supervisor import AlreadyRunningError, Supervisor
 from dockyard_cli.options_and_output import HomeOption, JsonOption, print_progress, print_result
 from dockyard_cli.plugins import Plugin
 from dockyard_cli.system import System
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 from dockyard_cli.user_input import parse_name, parse_names, trim
+lazy from dockyard.clock import SystemClock
+lazy from dockyard.telemetry.logs import configure_logging
+lazy from dockyard_cli.console.links import sign_in_link
+lazy from dockyard_cli.credentials import TOKEN_ENV, environment_token, with_admin_scheme
+lazy from dockyard_cli.local.logfiles import open_append
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from dockyard_cli.local.supervisor import AlreadyRunningError, Supervisor
 
 # Per service, on one machine.
 MAX_REPLICAS = 20

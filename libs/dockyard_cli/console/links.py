@@ -11,15 +11,15 @@ import os
 import struct
 from urllib.parse import quote, urlencode
 
-from dockyard.auth import DevelopmentIssuer
-from dockyard.auth.development import LIFETIME_SECONDS
-from dockyard.auth.identity import OPERATOR, OPERATOR_READ
-from dockyard.clock import SystemClock
 from dockyard.errors import UnauthenticatedError
-from dockyard_cli.credentials import os_user_name
-from dockyard_cli.local.platform import LocalPlatform
-from dockyard_cli.remote_deployment import PlatformEndpoints
 from dockyard_cli.user_input import parse_base_url
+lazy from dockyard.auth import DevelopmentIssuer
+lazy from dockyard.auth.development import LIFETIME_SECONDS
+lazy from dockyard.auth.identity import OPERATOR, OPERATOR_READ
+lazy from dockyard.clock import SystemClock
+lazy from dockyard_cli.credentials import os_user_name
+lazy from dockyard_cli.local.platform import LocalPlatform
+lazy from dockyard_cli.remote_deployment import PlatformEndpoints
 
 CONSOLE_URL_ENV = "DOCKYARD_CONSOLE_URL"
 JAEGER_URL_ENV = "DOCKYARD_CONSOLE_JAEGER_URL"

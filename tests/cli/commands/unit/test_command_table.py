@@ -50,6 +50,11 @@ def test_quick_commands_import_no_server_library() -> None:
     assert not imported_by(*quick) & SERVER_LIBRARIES
 
 
+def test_the_help_of_other_commands_imports_no_server_library() -> None:
+    others = ("up", "dev", "check", "asyncapi", "new", "migrate", "deploy", "audit", "demo", "tour")
+    assert not imported_by(*others) & SERVER_LIBRARIES
+
+
 def test_the_summaries_in_the_tables_match_the_commands() -> None:
     listed, loaded = typer.main.get_command(create_app()), load_all_commands()
     assert isinstance(listed, TyperGroup)
