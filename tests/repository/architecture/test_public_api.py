@@ -16,7 +16,7 @@ from docs.builder.public_api import LIBS, PUBLIC_MODULES, SNAPSHOT, PublicApi
 from tests.repository.architecture.source_files import parse_file, text_files
 
 APPLICATIONS = ("services/", "libs/shop", "examples/", "libs/dockyard_cli/generator/templates/")
-IMPORT = re.compile(r"^ *from (dockyard[\w.]*) import (\([^)]*\)|[^#\n]*)", re.MULTILINE)
+IMPORT = re.compile(r"^ *(?:lazy )?from (dockyard[\w.]*) import (\([^)]*\)|[^#\n]*)", re.MULTILINE)
 # The usual names of the variables that hold the objects with internal members.
 VARIABLE_CLASSES = {
     "context": "ServiceContext",
