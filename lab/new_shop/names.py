@@ -43,7 +43,7 @@ EXAMPLE_NAME = "bakery"
 # In each pattern, the group `old` is the text to replace. "The shop" in a sentence stays, and so does a variable
 # `shop`. The framework's own names stay too: the command, the settings, the metrics, the labels and the scrape job.
 PACKAGE_IN_PYTHON = (
-    r"^ *from (?P<old>shop)\b",
+    r"^ *(?:lazy )?from (?P<old>shop)\b",
     r"\b(?P<old>shop)(?=_cli\b|/\w)",
     r"""["`](?P<old>shop)\.\w""",
     r'constrain_fields\(\s*"(?P<old>shop)"',
