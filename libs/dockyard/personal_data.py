@@ -196,7 +196,7 @@ def require_subjects(payload_type: type, data: Any, default_subject: str, name: 
             continue
 
         if field.subject_key:
-            remedy = f"its subject `{field.subject_key}` must not be empty, or have a NUL character"
+            remedy = f"its subject `{field.subject_key}` must not be empty or None, and must not have a NUL character"
         else:
             remedy = "pass the person's id as `key`, or name its field with `Personal(subject=...)`"
         raise TypeError(

@@ -13,7 +13,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from dockyard.errors import DockyardError
-from dockyard_cli.options_and_output import EXIT_FAILED, print_result
+from dockyard_cli.options_and_output import EXIT_FAILED, print_result, print_stderr
 from dockyard_cli.tables import PlainTextLine, ResponsiveTable
 from dockyard_cli.user_input import parse_name, trim
 lazy from dockyard_cli.admin_api import (
@@ -98,7 +98,7 @@ def run_bulk_action(
         state = "waiting"
 
     found = ((api, tx) for api in coordinators for tx in find_transactions(api, state, filters))
-    matches = list(islice(found, scope.limit))
+    matches = take_matches(found, scope.limit)
     key = idempotency_header(scope.key)[IDEMPOTENCY_KEY_HEADER]
 
     send = _check_action if scope.dry_run else partial(_apply_action, key=key)
@@ -120,6 +120,14 @@ def run_bulk_action(
 
     if not_checked or (errors and not scope.dry_run):
         sys.exit(EXIT_FAILED)
+
+
+def take_matches[T](found: Iterator[T], limit: int) -> list[T]:
+    """Return the first matches, and say on the standard error stream if there are more."""
+    matches = list(islice(found, limit + 1))
+    if len(matches) > limit:
+        print_stderr(f"More than {limit} match: run the command again, or raise --limit.")
+    return matches[:limit]
 
 
 def describe_failure(error: DockyardError) -> dict[str, str]:

@@ -57,10 +57,10 @@ def read_url_values(scope: Scope) -> dict[str, str]:
     if path_values := scope.get("path_params"):
         values[get_matched_route(scope).path] = ascii(sorted(path_values.items()))
 
-    if scope["query_string"]:
-        query = QueryParams(scope["query_string"])
-        for name in _find_counted_names(scope, "query_params") & query.keys():
-            values[f"{get_matched_route(scope).path}?{name}"] = ascii(sorted(query.getlist(name)))
+    # An absent parameter counts too, because its default may name a tenant.
+    for name in _find_counted_names(scope, "query_params"):
+        sent = QueryParams(scope["query_string"]).getlist(name)
+        values[f"{get_matched_route(scope).path}?{name}"] = ascii(sorted(sent))
 
     return values
 
@@ -89,7 +89,7 @@ def _iter_counted_names(
     for parameter in getattr(dependant, place):
         for name in _iter_declared_names(parameter.alias, parameter.field_info):
             is_own_credential = is_in_access_rule and name.lower().endswith("key")
-            if not (is_own_credential or _may_change_in_retry(name)):
+            if not (is_own_credential or _may_change_in_retry(name, place)):
                 yield name
 
     for dependency in dependant.dependencies:
@@ -115,10 +115,13 @@ def _list_aliases(field: FieldInfo) -> list[str]:
 
 
 @lru_cache(maxsize=MAX_CACHED_NAMES)
-def _may_change_in_retry(name: str) -> bool:
+def _may_change_in_retry(name: str, place: ParameterPlace) -> bool:
     name = name.lower().replace("_", "-")
     words = f"-{name}-"
 
     is_credential = any(words.endswith(f"-{ending}-") for ending in CREDENTIAL_ENDINGS)
-    describes_attempt = any(f"-{word}-" in words for word in ATTEMPT_WORDS)
-    return is_credential or describes_attempt or name in ATTEMPT_HEADERS
+    attempt_words = {word for word in ATTEMPT_WORDS if f"-{word}-" in words}
+    if place == "query_params":
+        # In a query, `due_date` and `priority` say what the client wants.
+        return is_credential or bool(attempt_words - {"date"})
+    return is_credential or bool(attempt_words) or name in ATTEMPT_HEADERS

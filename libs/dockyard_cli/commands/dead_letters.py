@@ -3,7 +3,6 @@
 import sys
 from collections.abc import Callable, Mapping
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from typing import Annotated, Any, Literal
 from urllib.parse import quote
@@ -22,6 +21,7 @@ from dockyard_cli.bulk_admin_actions import (
     list_items,
     parse_filters,
     run_concurrently,
+    take_matches,
 )
 from dockyard_cli.options_and_output import (
     EXIT_FAILED,
@@ -47,6 +47,7 @@ ReasonOption = Annotated[
     str, typer.Option("--reason", help="Reason for the action, recorded with it.")
 ]
 
+KINDS = ("event", "delivery", "timer", "schedule", "call", "hold", "wake", "sweep")
 # The filters of --where, by name. Each takes a dead letter and the value given on the command line.
 FILTERS: Mapping[str, Callable[[dict[str, Any], str], bool]] = {
     "error": lambda message, text: text in message["error"],
@@ -122,13 +123,17 @@ def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
         raise typer.BadParameter("--evidence is about one call: pass its id instead of --where")
 
     filters = parse_filters(where, FILTERS)
+    if filters.get("kind", KINDS[0]).lower() not in KINDS:
+        message = f"the kind {filters['kind']!r} is not one of {', '.join(KINDS)}"
+        raise typer.BadParameter(message, param_hint="--where")
+
     api = _admin_api(home, service)
     found = (
         message
         for message in list_items(api, "/v1/messages", "messages", "dead-lettered")
         if all(FILTERS[name](message, value) for name, value in filters.items())
     )
-    _retry_all(api, list(islice(found, limit)), body, dry_run=dry_run, as_json=as_json)
+    _retry_all(api, take_matches(found, limit), body, dry_run=dry_run, as_json=as_json)
 
 
 def skip(

@@ -175,7 +175,9 @@ async def post_invoice(key: IdempotencyKey) -> Receipt:
     return await pay(Fee(), key=key)
 
 
-async def select_shop(shop: str = "", wait_seconds: int = 0, access_token: str = "") -> None:
+async def select_shop(
+    shop: str = "", due_date: str = "", wait_seconds: int = 0, access_token: str = ""
+) -> None:
     pass
 
 
@@ -289,6 +291,8 @@ async def test_a_tenant_in_the_query_counts(billing) -> None:
     first = await send(billing, "/by-query?shop=north&wait_seconds=1&access_token=a&undeclared=1")
 
     assert await send(billing, "/by-query?shop=south") == REUSED
+    assert await send(billing, "/by-query") == REUSED
+    assert await send(billing, "/by-query?shop=north&due_date=2027-01-01") == REUSED
     retry = await send(billing, "/by-query?wait_seconds=2&access_token=b&undeclared=2&shop=north")
     assert retry == first != REUSED
 

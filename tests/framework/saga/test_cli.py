@@ -85,6 +85,8 @@ async def test_bulk_action_reports_an_outcome_per_transaction(
         8,
     )
     assert (await trips.get("/actions"))["actions"] == []
+    cut = await cli.run("retry", *AUDIT_ARGS, *releases, "--limit", "7", "--dry-run")
+    assert "More than 7 match" in cut.stderr
     first = await cli.run_json(
         "retry", *AUDIT_ARGS, *releases, "--limit", "5", "--idempotency-key", "monday"
     )

@@ -83,6 +83,7 @@ def test_an_operator_retries_the_dead_letters_that_match(platform: LocalPlatform
         (("7", "--dry-run"), "--dry-run requires --where"),
         (("--where", "age=0", "--evidence", "none"), "--evidence is about one call"),
         (("--where", "step=pay"), "is not one of error="),
+        (("--where", "kind=evnt"), "is not one of event, "),
     ],
 )
 def test_an_unclear_selection_is_refused(
