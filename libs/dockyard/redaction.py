@@ -71,7 +71,7 @@ def redact(text: object, *sources: object) -> str:
 def redact_code(code: str, *sources: object) -> str:
     """Return an error's code without the values of marked fields, except those that look like the words of a code.
 
-    Programs branch on codes, so a customer with the name "Card" must not change `card-declined` or `CardDeclined`.
+    Programs branch on codes, so a person with the name "Long" must not change `too-long` or `TooLong`.
     """
     if CODE_WORDS.fullmatch(code) or (code.isascii() and code.isalpha()):
         return code

@@ -9,6 +9,7 @@ from contextlib import suppress
 from fastapi import APIRouter
 from pydantic import Field
 
+from dockyard.admin.repair_rules import DryRunRollbackError
 from dockyard.auth.routes import OPERATORS
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.context.unit_of_work import UnitOfWork, open_unit
@@ -24,10 +25,6 @@ from dockyard.messaging.dead_letters import (
 from dockyard.participant.external.resolution import CallResolver, NoEffectIn
 
 ASSUMED_INPUT = {"justification": "dry run", "evidence": "assumed"}
-
-
-class _RollbackError(Exception):
-    """An error that rolls back the database transaction of a dry run."""
 
 
 class MessageDryRunIn(RequestBody):
@@ -55,10 +52,10 @@ def message_dry_run_router(get_context: Callable[[], FrameworkContext]) -> APIRo
 
         It runs none of the service's handlers, and assumes that the result of a call will fit.
         """
-        with suppress(_RollbackError):
+        with suppress(DryRunRollbackError):
             async with open_unit(get_context()) as unit:
                 await _begin_action(unit, body.action, int(message_id))
-                raise _RollbackError
+                raise DryRunRollbackError
 
         return MessageDryRunOut(action=body.action)
 

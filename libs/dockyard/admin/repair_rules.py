@@ -46,6 +46,10 @@ class ExpectedEffect:
     is_applied: bool
 
 
+class DryRunRollbackError(Exception):
+    """An error that rolls back the database transaction of a dry run."""
+
+
 def decide_log_entry(
     request: OperatorRequest, target: SagaTarget, decision: Decision
 ) -> Resumed | Skipped | ForceClosed | None:

@@ -494,7 +494,7 @@ class DistributedTransactionAdmin:
         saga_id = request.transaction_id
 
         # The rules are in the statement that stores a signal, so store an empty one and roll it back.
-        with suppress(_RollbackError):
+        with suppress(rules.DryRunRollbackError):
             async with self._context.database.transaction() as connection:
                 row = await decisions.lock(connection, saga_id)
                 is_aborted = row.decision == Decision.ABORT
@@ -503,7 +503,7 @@ class DistributedTransactionAdmin:
                         connection, saga_id, name, {}, lambda data: data, is_aborted=is_aborted
                     )
                     if outcome in {SignalOutcome.ACCEPTED, SignalOutcome.KEPT}:
-                        raise _RollbackError
+                        raise rules.DryRunRollbackError
                 raise signals.too_late_error(" or ".join(names))
 
     def _get_plan_for_signal(
@@ -749,10 +749,6 @@ async def _append_entries(
         await append_records(tx.connection, [LogAppendRequest(stored.instance.saga_id, records)])
     except LogConflictError:
         raise rules.concurrent_update_error() from None
-
-
-class _RollbackError(Exception):
-    """An error that rolls back the database transaction of a dry run."""
 
 
 class _StepTimedOutError(Exception):
