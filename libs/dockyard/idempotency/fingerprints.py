@@ -112,7 +112,8 @@ class Fingerprint(msgspec.Struct, frozen=True):
         if set(self.digests).isdisjoint(recorded.digests):
             return False
 
-        ours, theirs = self.circumstances, recorded.circumstances
+        ours = self.circumstances
+        theirs = recorded.circumstances
         is_decided_by_values = ours.is_decided_by_values or theirs.is_decided_by_values
         if is_decided_by_values and self.digests[0] == recorded.digests[0]:
             return True

@@ -129,7 +129,9 @@ class RateLimitPolicy:
                 " days or weeks, such as '100/10s' or '5/min'"
             )
 
-        quota, unit_count, unit = match[1], match[2] or "", match[3].lower()
+        quota = match[1]
+        unit_count = match[2] or ""
+        unit = match[3].lower()
         window_seconds = int(unit_count or 1) * _UNIT_SECONDS[unit]
         return cls(f"{quota}/{unit_count}{unit[0]}", int(quota), window_seconds)
 
