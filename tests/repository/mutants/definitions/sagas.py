@@ -165,7 +165,7 @@ MUTANTS = (
     Mutant(
         "a dry run of a signal keeps the empty signal that it has stored",
         "libs/dockyard/admin/transactions.py",
-        "raise _RollbackError",
+        "raise rules.DryRunRollbackError",
         "return",
         ("tests/cli/console/test_waits.py::test_an_operator_finds_a_waiting_saga_and_signals_it",),
     ),
