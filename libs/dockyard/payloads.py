@@ -32,7 +32,7 @@ from dockyard.payload_notes import (
 )
 from dockyard.payload_types import check_payload_type, field_values, is_model, is_pydantic
 from dockyard.personal_data import find_marks, marked_fields, marked_keys, require_subjects
-from dockyard.redaction import redact, redact_code
+from dockyard.redaction import create_redactor, redact, redact_code
 
 # The limit for one encoded request, result or event. Unrelated payloads share messages, batches and transactions.
 MAX_PAYLOAD_BYTES = 256 * 1024
@@ -455,8 +455,9 @@ def describe_message(error: DockyardError) -> str:
 
 def describe_details(error: DockyardError) -> dict[str, str]:
     """Return an error's details for a stored record, without personal data."""
+    redact_text = create_redactor(error)
     return {
-        to_safe_text(redact(key, error)): to_safe_text(redact(value, error))
+        to_safe_text(redact_text(key)): to_safe_text(redact_text(value))
         for key, value in error.details.items()
     }
 

@@ -8,7 +8,7 @@ import json
 import re
 from base64 import b64encode
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Mapping, MutableSequence, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableSequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -63,9 +63,19 @@ def redact(text: object, *sources: object) -> str:
         text: An error's message, or a value in its details.
         *sources: Payloads, containers of payloads, or errors that were passed to `note_payloads`.
     """
-    text = str(text)
-    pattern = _find_pattern(text, sources)
-    return re.sub(pattern, PLACEHOLDER, text) if pattern else text
+    return create_redactor(*sources)(text)
+
+
+def create_redactor(*sources: object) -> Callable[[object], str]:
+    """Return `redact` for many texts. The sources are searched only once."""
+    spellings = _list_spellings(sources)
+
+    def redact_text(value: object) -> str:
+        text = str(value)
+        pattern = _find_pattern(text, spellings)
+        return re.sub(pattern, PLACEHOLDER, text) if pattern else text
+
+    return redact_text
 
 
 def redact_code(code: str, *sources: object) -> str:
@@ -79,15 +89,22 @@ def redact_code(code: str, *sources: object) -> str:
     def replace(match: re.Match[str]) -> str:
         return match[0] if CODE_WORDS.fullmatch(match[0]) else PLACEHOLDER
 
-    pattern = _find_pattern(code, sources)
+    pattern = _find_pattern(code, _list_spellings(sources))
     return re.sub(pattern, replace, code) if pattern else code
 
 
-def _find_pattern(text: str, sources: object) -> str:
+def _list_spellings(sources: object) -> dict[str, str]:
+    """Return each spelling of each marked value, with its folded case."""
+    return {item: _fold(item) for value in _find_marked(sources) for item in _spell(value)}
+
+
+def _find_pattern(text: str, spellings: Mapping[str, str]) -> str:
     """Return a regular expression for the marked values that a text may have, or "" if it has none."""
-    spellings = {spelling for value in _find_marked(sources) for spelling in _spell(value)}
-    folded = _fold(text)
-    found = [item for item in spellings if _fold(item) in folded]
+    if not spellings:
+        return ""
+
+    folded_text = _fold(text)
+    found = [item for item, folded in spellings.items() if folded in folded_text]
     if not found:
         return ""
 

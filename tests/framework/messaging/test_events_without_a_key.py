@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
@@ -38,7 +39,7 @@ class Till:
 
         @service.command()
         async def set_price(tx, event: PriceSet) -> None:
-            self.ids.append(tx.id)
+            tx.after_commit(partial(self.ids.append, tx.id))
             tx.publish(PRICES, event, key=event.key)
 
         self.set_price = set_price

@@ -14,7 +14,9 @@ from dockyard.grpc.server import MAX_BATCH_REQUEST_BYTES
 from dockyard.participant.action import Action
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.request.metadata import Deadline
+from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
+from dockyard.resilience.retry import RetryBudget
 from dockyard.saga.declaration.definition import RemoteActivity
 from dockyard.saga.steps.command_batches import create_command_batcher
 from dockyard.saga.steps.invoker import ActivityAttempt
@@ -56,6 +58,13 @@ ERRORS: dict[str, tuple[Callable[[], BaseException], type[DockyardError], str]] 
     ),
     "cancelled": (asyncio.CancelledError, InDoubtError, "internal"),
 }
+
+
+class NoHedging(RetryBudget):
+    """An empty budget. A busy machine would otherwise hedge a command, which puts its rejection in doubt."""
+
+    def try_withdraw(self) -> bool:
+        return False
 
 
 class Hotels:
@@ -109,6 +118,7 @@ async def hotels() -> AsyncIterator[Hotels]:
         PARTICIPANT_SERVICE, servicer.add_to, max_request_bytes=MAX_BATCH_REQUEST_BYTES
     ) as served:
         hotels.channel = served[1]
-        batcher = create_command_batcher(GrpcServiceClient("hotels", hotels.channel), CLOCK)
+        policy = CallPolicy("hotels", budget=NoHedging(CLOCK))
+        batcher = create_command_batcher(GrpcServiceClient("hotels", hotels.channel, policy), CLOCK)
         hotels.client = RemoteParticipant("trips", batcher)
         yield hotels

@@ -18,7 +18,7 @@ from pydantic import BaseModel
 
 from dockyard import Personal, RejectedError, mark_personal
 from dockyard.payloads import describe_details, describe_exception, describe_message
-from dockyard.redaction import PLACEHOLDER, note_payloads, redact, redact_code
+from dockyard.redaction import PLACEHOLDER, list_parts, note_payloads, redact, redact_code
 
 
 @dataclass(frozen=True)
@@ -132,3 +132,21 @@ def test_an_error_keeps_its_text_and_passes_its_payloads_to_the_errors_that_it_c
 )
 def test_a_code_keeps_only_ordinary_words(value: str, code: str, expected: str) -> None:
     assert redact_code(code, Signup("p1", value)) == expected
+
+
+def test_the_payloads_are_searched_once_for_all_details():
+    searches = []
+
+    class Payload:
+        pass
+
+    @list_parts.register(Payload)
+    def search(payload):
+        searches.append(payload)
+        return [Signup("p1", "kosher")]
+
+    error = RejectedError("no", details={f"meal-{number}": "kosher" for number in range(100)})
+    note_payloads(error, Payload())
+
+    assert set(describe_details(error).values()) == {PLACEHOLDER}
+    assert len(searches) == 1
