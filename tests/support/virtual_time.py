@@ -4,6 +4,7 @@ import asyncio
 import selectors
 import socket
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import wraps
 from typing import Any
 
 from dockyard.clock import SystemClock
@@ -13,6 +14,16 @@ def run_in_virtual_time[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in virtual time, which begins at 0."""
     with asyncio.Runner(loop_factory=_VirtualTimeLoop) as runner:
         return runner.run(work)
+
+
+def in_virtual_time[**P](test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
+    """Make an asynchronous test run in virtual time."""
+
+    @wraps(test)
+    def run(*args: P.args, **kwargs: P.kwargs) -> None:
+        run_in_virtual_time(test(*args, **kwargs))
+
+    return run
 
 
 def run_with_virtual_network[T](

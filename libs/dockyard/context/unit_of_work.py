@@ -67,6 +67,11 @@ class UnitOfWork:
 
         self._deferred: dict[Writer[Any], list[Any]] = {}
 
+    @property
+    def has_buffered_items(self) -> bool:
+        """Whether `flush` has anything to write."""
+        return bool(self._deferred)
+
     def defer[T](self, writer: Writer[T], item: T) -> None:
         """Buffer an item. The next `flush` passes all items of one writer to it together, in order."""
         if self.is_closed:

@@ -9,7 +9,8 @@ from typing import Any, NoReturn, cast
 
 import asyncpg
 from sqlalchemy import TextClause, event, exc
-from sqlalchemy.engine import ExecutionContext, RootTransaction
+from sqlalchemy.engine import Connection as SyncConnection
+from sqlalchemy.engine import Engine, ExecutionContext, RootTransaction
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
 
 from dockyard.clock import SystemClock
@@ -56,8 +57,8 @@ LISTEN_PING_INTERVAL_SECONDS = 30.0
 # A flush listener may change objects, which needs another flush. `Session.commit` has the same limit.
 MAX_FLUSHES = 100
 BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED"
-# The execution option with the function to which the engine's listener passes a statement's error.
-ON_ERROR = "dockyard_on_error"
+# The execution option by which SQLAlchemy's listeners find the `Connection` that has joined a transaction.
+OWNER = "dockyard_owner"
 READ_ONLY_OPTIONS = {IS_QUERY: True, "stream_results": False}
 # The fetches of a streamed result cannot be observed, so `keep_alive` could collide with one. This replaces it.
 ALLOW_IDLE_STREAM = "SET LOCAL idle_in_transaction_session_timeout = '60s'"
@@ -658,7 +659,7 @@ class Connection:
             if self._driver.is_closed():  # See `replication.close_if_unconfirmed`.
                 raise ConnectionLostError("the connection was closed")
         except (*DATABASE_ERRORS, asyncio.CancelledError) as error:
-            self._on_error(error)
+            self.on_error(error)
             if is_pool_stale(error):
                 self._on_stale()
 
@@ -667,7 +668,7 @@ class Connection:
                 self._driver.terminate()
             raise
 
-    def _on_error(self, error: BaseException) -> None:
+    def on_error(self, error: BaseException) -> None:
         """Handle a statement's error before the application's code gets it."""
         self.undo_log.after_failed_statement()
 
@@ -776,19 +777,14 @@ class Connection:
             raise RuntimeError("a session needs a transaction: use `Database.transaction`")
 
         if self._transaction is None and not self.guard.has_ended:
-            options: dict[str, Any] = {"isolation_level": "AUTOCOMMIT", ON_ERROR: self._on_error}
+            options: dict[str, Any] = {"isolation_level": "AUTOCOMMIT", OWNER: self}
             self._transaction = self._sync.execution_options(**options).begin()
-            event.listen(self._sync, "before_cursor_execute", self._before_session_statement)
-            event.listen(self._sync, "rollback", self._on_session_rollback)
 
     def _before_session_statement(
         self,
-        connection: Any,
-        _cursor: object,
         statement: str,
         values: object,
         context: ExecutionContext,
-        _many: bool,
     ) -> None:
         """Count a statement that SQLAlchemy is about to send, and make sure that it runs inside the transaction."""
         # SQLAlchemy may have reconnected, and the statement would then run outside the transaction.
@@ -808,7 +804,7 @@ class Connection:
 
         if options.get("stream_results") and not self._is_streaming:
             self._is_streaming = True
-            connection.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
+            self._sync.exec_driver_sql(ALLOW_IDLE_STREAM, execution_options=READ_ONLY_OPTIONS)
 
     def _on_session_commit(self) -> None:
         self._dbapi.run_async(lambda _: self._commit_session())
@@ -849,10 +845,41 @@ class Connection:
         with self._using_driver():
             return bool(await self._driver.fetchval(IS_WRITING_FUNCTION, names))
 
-    def _on_session_rollback(self, _connection: object) -> None:
+    def _on_session_rollback(self) -> None:
         """Roll back, and stay in a transaction. The session may go on, but `commit` will fail."""
         if self._has_begun and not (self.guard.has_ended or self.is_closed):
             self._dbapi.run_async(lambda _: self._send("ROLLBACK AND CHAIN"))
+
+
+def find_owner(connection: SyncConnection) -> Connection | None:
+    """Return the `Connection` whose transaction SQLAlchemy's connection has joined, if there is one."""
+    owner: Connection | None = connection.get_execution_options().get(OWNER)
+    return owner
+
+
+def listen_for_statements(engine: Engine) -> None:
+    """Tell each `Connection` of an engine about SQLAlchemy's statements and rollbacks."""
+    # An engine without a listener of its own would not call those of the class `SyncConnection` either.
+    event.listen(engine, "rollback", _on_rollback)
+
+
+# A connection's listeners run before those of any engine, so the SQL of an application's listener follows BEGIN.
+@event.listens_for(SyncConnection, "before_cursor_execute")
+def _before_cursor_execute(
+    connection: SyncConnection,
+    _cursor: object,
+    statement: str,
+    values: object,
+    context: ExecutionContext,
+    _many: bool,
+) -> None:
+    if owner := find_owner(connection):
+        owner._before_session_statement(statement, values, context)
+
+
+def _on_rollback(connection: SyncConnection) -> None:
+    if owner := find_owner(connection):
+        owner._on_session_rollback()
 
 
 async def send_pending_savepoints(session: AsyncSession) -> None:

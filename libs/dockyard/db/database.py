@@ -21,7 +21,15 @@ from dockyard.batching.batcher import Batcher
 from dockyard.clock import SystemClock
 from dockyard.db import postgres, replication
 from dockyard.db.batch_sql import integer_arrays
-from dockyard.db.connection import DISCARD_STATE, ON_ERROR, Connection, Rows, Values, quote_literal
+from dockyard.db.connection import (
+    DISCARD_STATE,
+    Connection,
+    Rows,
+    Values,
+    find_owner,
+    listen_for_statements,
+    quote_literal,
+)
 from dockyard.db.errors import (
     DATABASE_ERRORS,
     READ_ONLY,
@@ -200,6 +208,7 @@ class Database:
         event.listen(self.engine.sync_engine, "checkout", self._on_checkout)
         event.listen(self.engine.sync_engine, "checkin", self._on_checkin)
         event.listen(self.engine.sync_engine, "handle_error", self._on_error)
+        listen_for_statements(self.engine.sync_engine)
 
         metrics.MAX_DATABASE_CONNECTIONS.labels(pool).set(pool_size)
         metrics.DATABASE_CONNECTIONS.labels(pool).set_function(self._connections_in_use)
@@ -447,8 +456,8 @@ class Database:
 
         if sqlstate(error) == READ_ONLY and connection and connection.info.get("is_read_only"):
             forbid_second_writer()
-        if connection and (on_error := connection.get_execution_options().get(ON_ERROR)):
-            on_error(error)
+        if connection and (owner := find_owner(connection)):
+            owner.on_error(error)
         if isinstance(error, OSError) or is_pool_stale(error):
             self._mark_stale()
 

@@ -1,7 +1,7 @@
 """The declaration of a projection, and what queries on its read model need for read-your-writes consistency."""
 
 import re
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -32,7 +32,7 @@ from dockyard.redaction import list_parts, note_payloads
 EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
 BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
 # Calls an application's handler for some events, under a watchdog.
-Applier = Callable[[Watchdog, Connection, Sequence[RecordedEvent]], Coroutine[Any, Any, None]]
+Applier = Callable[[Watchdog, Connection, Sequence[RecordedEvent]], Awaitable[None]]
 
 # The name becomes part of a PostgreSQL schema name, which has at most 63 characters.
 MAX_NAME_LENGTH = 50
@@ -252,7 +252,7 @@ class Projection:
         recorded = [to_recorded(self._classes[event.stream_type], event) for event in events]
         watchdog = Watchdog(self._get_context().settings, connection)
         try:
-            await watchdog.run(self._applier(watchdog, connection, recorded))
+            await self._applier(watchdog, connection, recorded)
         except Exception as error:
             note_payloads(error, recorded)
             raise

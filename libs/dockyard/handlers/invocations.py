@@ -37,7 +37,7 @@ async def invoke_handlers[R](
     timing = unit.group_timing
     if len(invocations) > 1 or timing is not None:
         with timing.watch_group(watchdog.time_out) if timing else nullcontext():
-            return await watchdog.run(sequence.invoke_all())
+            return await sequence.invoke_all()
 
     name = invocations[0].name
     if name in unit.refusals:
@@ -46,7 +46,7 @@ async def invoke_handlers[R](
     await unit.flush()  # An error in earlier writes is not this invocation's refusal.
     try:
         async with nullcontext() if unit.rolls_back_on_refusal else unit.savepoint():
-            return [await watchdog.run(sequence.invoke_only())]
+            return [await sequence.invoke_only()]
     except DockyardError as error:
         if not _is_refusal(error):
             raise
@@ -199,6 +199,9 @@ class _InvocationSequence:
 
     async def _flush(self) -> None:
         """Write the buffered items. This is supervised too, because `tx.defer` takes an application's function."""
+        if not self._unit.has_buffered_items:
+            return
+
         first = self._invocations[0]
         writes = Invocation(
             f"the writes of {first.name}",

@@ -4,7 +4,7 @@ import asyncio
 import math
 import traceback
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
@@ -43,6 +43,8 @@ from dockyard.telemetry.tracing import leave_polling
 
 # How long a cancelled handler may take to clean up, which includes cancelling its statement at the server.
 CLEAN_UP_SECONDS = 0.25
+# A task that is cancelled before it starts does not wake its watchdog, which notices it after this time.
+MAX_SLEEP_SECONDS = 1.0
 # The details of a `HandlerTimeoutError` if the limit was the database's, on an idle transaction.
 IDLED_OUT = {"limit": "idle-transaction"}
 
@@ -90,7 +92,7 @@ class _MissedLimit:
 
 
 class Watchdog:
-    """A supervisor of one task that calls handlers in turn. It abandons the task if a handler misses its timeout.
+    """A supervisor that calls handlers in turn, each in a task of its own. It abandons one that misses its timeout.
 
     Args:
         settings: Provide the default timeout.
@@ -110,41 +112,24 @@ class Watchdog:
         self._connection = connection
         self._lock_deadline = lock_deadline
         self._loop = asyncio.get_running_loop()
-        self._timed_out: asyncio.Future[_MissedLimit] = self._loop.create_future()
+        self._missed_limit: _MissedLimit | None = None
+        # Set when the handler ends, a time limit passes, or the transaction needs attention.
+        self._wakeup = asyncio.Event()
         self._name = "a handler"
         self._has_prefetched = False
         # The context variables of the latest handler. In a group, only they have that handler's trace.
         self._variables: Context | None = None
         self._timer: HandlerTimer | None = None
 
-    async def run[R](self, work: Coroutine[Any, Any, R]) -> R:
-        """Run `work`, which uses `invoke`, in a new task, and return its result.
+    async def invoke[R](self, invocation: Invocation[R]) -> R:
+        """Invoke one handler, and return its result.
 
         Raises:
             LockTimeoutError: If a time limit passes while the handler waits for another transaction's lock, or
                 because it has waited.
             HandlerTimeoutError: If a time limit passes at any other moment, or `time_out` is called.
-            HandlerAbortedError: If a handler raises something that is not an `Exception`.
+            HandlerAbortedError: If the handler raises something that is not an `Exception`.
         """
-        task = self._loop.create_task(work)
-        task.add_done_callback(_ignore_error)
-
-        try:
-            await self._supervise(task)
-        except BaseException:  # A cancellation must stop the handler too.
-            self._timed_out.cancel()
-            await self._abandon(task)
-            raise
-
-        try:
-            return task.result()
-        except BaseException as error:
-            if isinstance(error, Exception):
-                raise
-            raise HandlerAbortedError(f"{self._name} raised {type(error).__name__}") from error
-
-    async def invoke[R](self, invocation: Invocation[R]) -> R:
-        """Invoke one handler in a task of its own. Only the `work` that was passed to `run` may use this."""
         self._name = invocation.name
         connection = self._connection
         keeps_settings = invocation.keeps_settings or self._has_prefetched
@@ -160,34 +145,48 @@ class Watchdog:
         variables.run(handler_time_limit.set, limit)
 
         handler = self._loop.create_task(self._call(invocation), context=variables)
+        handler.add_done_callback(_ignore_error)
         timer = HandlerTimer(limit, partial(self._time_out_handler, handler))
         self._timer = timer
 
         try:
-            result = await handler  # A cancellation of this task is passed on to the handler.
+            await self._supervise(handler)
+        except BaseException:  # A cancellation must stop the handler too.
+            await self._abandon(handler)
+            raise
+        finally:
+            timer.cancel()
+            self._timer = None
+
+        return self._get_result(handler)
+
+    def time_out(self, seconds: float) -> None:
+        """Abandon the current or next handler, because its group has missed a limit of `seconds`."""
+        self._miss(_MissedLimit(seconds))
+
+    def _miss(self, limit: _MissedLimit) -> None:
+        if self._missed_limit is None:
+            self._missed_limit = limit
+            self._wakeup.set()
+
+    def _get_result[R](self, handler: asyncio.Task[R]) -> R:
+        try:
+            return handler.result()
         except PendingError as error:
             if self._connection is None:
                 raise
             # The transaction is rolled back, so nothing would ever complete the work or fix its deadline.
             remedy = "only the function of a `service.external_action` can; a saga can also wait for a signal"
-            raise TypeError(f"{invocation.name} must not raise PendingError: {remedy}") from error
+            raise TypeError(f"{self._name} must not raise PendingError: {remedy}") from error
         except GrpcRefusalError as error:
             if self._connection is None:
                 raise
             # Any other `DockyardError` is the handler's own answer, and would be stored as its rejection.
-            raise RuntimeError(f"{invocation.name} did not catch {error!r}") from error
-        finally:
-            timer.cancel()
-            self._timer = None
-
-        if self._timed_out.done():  # The handler has ignored its cancellation.
-            raise asyncio.CancelledError
-        return result
-
-    def time_out(self, seconds: float) -> None:
-        """Abandon the work, because its group has missed a limit of `seconds`."""
-        if not self._timed_out.done():
-            self._timed_out.set_result(_MissedLimit(seconds))
+            raise RuntimeError(f"{self._name} did not catch {error!r}") from error
+        except BaseException as error:
+            if isinstance(error, Exception):
+                raise
+            raise HandlerAbortedError(f"{self._name} raised {type(error).__name__}") from error
 
     async def _call[R](self, invocation: Invocation[R]) -> R:
         """Call the function in the current task, and flush the session while its context variables apply."""
@@ -213,6 +212,8 @@ class Watchdog:
         except DATABASE_ERRORS:
             with _explaining_statement_timeouts(invocation.name, connection):
                 raise
+        finally:
+            self._wakeup.set()  # A done callback would take one more round of the event loop.
 
     async def _call_in_transaction[R](self, invocation: Invocation[R], connection: Connection) -> R:
         is_hook = is_inside_transaction()
@@ -245,45 +246,40 @@ class Watchdog:
             raise
 
     def _time_out_handler(self, handler: asyncio.Task[Any], timer: HandlerTimer) -> None:
-        if self._timed_out.done() or handler.done():
+        if handler.done():
             return
 
         frames = traceback.StackSummary.extract(_walk_frames(handler.get_coro()))
         stack = "".join(frames.format())
-        self._timed_out.set_result(_MissedLimit(timer.seconds, stack, timer.is_cut_short))
+        self._miss(_MissedLimit(timer.seconds, stack, timer.is_cut_short))
 
-    async def _supervise(self, task: asyncio.Task[Any]) -> None:
-        """Wait for the task to end. If a time limit comes first, raise the error that names the cause."""
-        endings: list[asyncio.Future[Any]] = [task, self._timed_out]
+    async def _supervise(self, handler: asyncio.Task[Any]) -> None:
+        """Wait for the handler to end. If a time limit comes first, raise the error that names the cause."""
         connection = self._connection
         if connection is None:
-            await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
+            while self._is_running(handler):
+                await self._sleep(MAX_SLEEP_SECONDS)
         else:
-            await self._watch_transaction(connection, endings)
-            if connection.has_paused and (self._timed_out.done() or _has_lost(connection, task)):
+            await self._watch_transaction(connection, handler)
+            if connection.has_paused and (self._missed_limit or _has_lost(connection, handler)):
                 raise self._report_idle_timeout()
 
-        if self._timed_out.done():
-            raise await self._report_timeout(self._timed_out.result())
+        if self._missed_limit is not None:
+            raise await self._report_timeout(self._missed_limit)
 
-    async def _watch_transaction(
-        self, connection: Connection, endings: list[asyncio.Future[Any]]
-    ) -> None:
-        """Keep the transaction alive until one of `endings`. If that takes a while, also watch for lock waits."""
+    async def _watch_transaction(self, connection: Connection, handler: asyncio.Task[Any]) -> None:
+        """Keep the transaction alive while the handler runs. If that takes a while, also watch for lock waits."""
         connection.forget_pauses()
         lock_checks = None
 
         try:
-            while not any(ending.done() for ending in endings):
-                seconds = min(connection.keep_alive_seconds, self._seconds_to_lock_check())
-                done, _ = await asyncio.wait(
-                    endings, timeout=seconds, return_when=asyncio.FIRST_COMPLETED
-                )
-                if not done and lock_checks is None:
+            while self._is_running(handler):
+                await self._sleep(min(connection.keep_alive_seconds, self._seconds_to_lock_check()))
+                if lock_checks is None and self._is_running(handler):
                     # In a task of its own, so that a slow check delays neither a ping nor the commit.
                     lock_checks = self._loop.create_task(self._check_lock_waits(connection))
 
-                if self._timed_out.done():
+                if self._missed_limit is not None:
                     connection.note_use()
                 else:
                     await connection.keep_alive()
@@ -291,16 +287,28 @@ class Watchdog:
             if lock_checks is not None:
                 lock_checks.cancel()
 
+    def _is_running(self, handler: asyncio.Task[Any]) -> bool:
+        return self._missed_limit is None and not handler.done()
+
+    async def _sleep(self, max_seconds: float) -> None:
+        """Wait until the handler ends or a time limit passes, but for at most `max_seconds`."""
+        self._wakeup.clear()
+        timer = self._loop.call_later(max_seconds, self._wakeup.set)
+        try:
+            await self._wakeup.wait()
+        finally:
+            timer.cancel()
+
     async def _check_lock_waits(self, connection: Connection) -> None:
         """Extend the handler's timeout while it waits for a lock, or abandon it after `lock_deadline`."""
         while True:
             was_blocked = connection.was_blocked
             is_blocked = await connection.check_blocked()
-            if self._timed_out.done():
+            if self._missed_limit is not None:
                 return
 
             if is_blocked and MONOTONIC() >= self._lock_deadline:
-                self._timed_out.set_result(_MissedLimit(0, is_due_to_locks=True))
+                self._miss(_MissedLimit(0, is_due_to_locks=True))
             elif is_blocked and self._timer is not None:
                 self._timer.note_lock_wait(has_continued=was_blocked)
             await asyncio.sleep(self._seconds_to_lock_check())
@@ -355,8 +363,7 @@ async def run_handler[R](
     settings: ServiceSettings, connection: Connection | None, invocation: Invocation[R]
 ) -> R:
     """Invoke one handler in a task of its own, and return its result. See `Watchdog` for the arguments and errors."""
-    watchdog = Watchdog(settings, connection)
-    return await watchdog.run(watchdog.invoke(invocation))
+    return await Watchdog(settings, connection).invoke(invocation)
 
 
 def _is_response(error: BaseException) -> bool:

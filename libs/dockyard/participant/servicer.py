@@ -159,11 +159,14 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
                     f"first_sequence must be 0 to {MAX_SEQUENCE}, not {request.first_sequence}"
                 )
 
-            await writer.reserve(len(request.commands))
-            size = 2 * request.ByteSize() + COMMAND_OVERHEAD_BYTES * len(request.commands)
-            writer.held_bytes += size
+            if not request.commands:
+                continue
 
-            command_group.create_task(self._serve(request, size, writer))
+            await writer.reserve(len(request.commands))
+            batch = _RunningBatch(request, writer, self._slow_threshold_seconds())
+            for sequence, command in enumerate(request.commands, request.first_sequence):
+                command_group.create_task(self._serve(command, sequence, batch))
+
             await writer.wait_until(lambda: self._may_read(writer))
 
     def _may_read(self, writer: _StreamResponseWriter) -> bool:
@@ -171,34 +174,54 @@ class ParticipantServicer(participant_pb2_grpc.ParticipantServiceServicer):
         return writer.held_bytes <= MIN_STREAM_BYTES or total_bytes < MAX_IN_FLIGHT_BYTES
 
     async def _serve(
-        self, request: participant_pb2.ExecuteRequest, size: int, writer: _StreamResponseWriter
+        self, command: participant_pb2.Command, sequence: int, batch: _RunningBatch
     ) -> None:
-        loop = asyncio.get_running_loop()
-        started_at = loop.time()
-        pending = set(range(request.first_sequence, request.first_sequence + len(request.commands)))
+        result = await execute_command(command, self._execute)
+        seconds = batch.add_result(sequence, result)
+        self._latencies.append(seconds)
 
-        async def run_command(sequence: int, command: participant_pb2.Command) -> None:
-            result = await execute_command(command, self._execute)
-            pending.discard(sequence)
-            self._latencies.append(loop.time() - started_at)
-            writer.add(sequence, result)
-
-        slow_at = started_at + self._slow_threshold_seconds()
-        timer = loop.call_at(slow_at, writer.report_slow, pending)
-        try:
-            with self._duration_metric.time():
-                await asyncio.gather(
-                    *map(run_command, sorted(pending), request.commands, strict=True)
-                )
-        finally:
-            timer.cancel()
-            writer.release(size)
-
-        self._calls_metric.inc()
+        if not batch.pending:
+            self._duration_metric.observe(seconds)
+            self._calls_metric.inc()
 
     def _slow_threshold_seconds(self) -> float:
         seconds = SLOW_LATENCY_FACTOR * median(self._latencies)
         return min(max(seconds, MIN_SLOW_SECONDS), self._max_slow_seconds)
+
+
+class _RunningBatch:
+    """The commands of one message on a stream. Those that run for more than `slow_seconds` are reported as slow.
+
+    Attributes:
+        pending: The sequence numbers of the commands that have no result yet.
+    """
+
+    def __init__(
+        self,
+        request: participant_pb2.ExecuteRequest,
+        writer: _StreamResponseWriter,
+        slow_seconds: float,
+    ) -> None:
+        count = len(request.commands)
+        self.pending = set(range(request.first_sequence, request.first_sequence + count))
+
+        self._writer = writer
+        self._size = 2 * request.ByteSize() + COMMAND_OVERHEAD_BYTES * count
+        writer.held_bytes += self._size
+
+        self._loop = asyncio.get_running_loop()
+        self._started_at = self._loop.time()
+        self._timer = self._loop.call_later(slow_seconds, writer.report_slow, self.pending)
+
+    def add_result(self, sequence: int, result: participant_pb2.Result) -> float:
+        """Send a command's result, and return the seconds that the command has taken."""
+        self.pending.discard(sequence)
+        self._writer.add(sequence, result)
+
+        if not self.pending:
+            self._timer.cancel()
+            self._writer.release(self._size)
+        return self._loop.time() - self._started_at
 
 
 class _StreamResponseWriter:

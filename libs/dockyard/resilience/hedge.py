@@ -6,7 +6,7 @@ tail latency. See docs/patterns/README.md.
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Sequence
 
 from dockyard.clock import Clock
 from dockyard.errors import DockyardError, InDoubtError, UnavailableError
@@ -59,45 +59,49 @@ class RequestHedger:
             self._delay_seconds = max(quantile_seconds, self._min_delay_seconds)
 
     async def _run_hedged[R](self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
-        async with asyncio.TaskGroup() as group:
-            first = group.create_task(_capture_outcome(work))
-            delay = group.create_task(self._clock.sleep(delay_seconds))
-            await asyncio.wait({first, delay}, return_when=asyncio.FIRST_COMPLETED)
+        """Make the first call in the current task, so that a quick call needs no task of its own."""
+        outcomes: list[R | DockyardError] = []
+        group = asyncio.TaskGroup()
+        is_hedged = False
 
-            calls = {first}
-            if not first.done() and self._budget.try_withdraw():
-                calls.add(group.create_task(_capture_outcome(work)))
+        async def call() -> None:
+            try:
+                outcomes.append(await work())
+            except DockyardError as error:
+                outcomes.append(error)
 
-            outcome = await _first_response(calls)
-            for task in (delay, *calls):
-                task.cancel()
+            if is_hedged and _is_final(outcomes[-1]):
+                group.cancel()
 
+        def hedge() -> None:
+            nonlocal is_hedged
+            is_hedged = self._budget.try_withdraw()
+            if is_hedged:
+                group.create_task(call())
+
+        async with group:
+            timer = asyncio.get_running_loop().call_later(delay_seconds, hedge)
+            try:
+                await call()
+            finally:
+                timer.cancel()
+
+        outcome = _choose(outcomes)
         if isinstance(outcome, DockyardError):
             raise outcome
         return outcome
 
 
-async def _capture_outcome[R](work: Callable[[], Awaitable[R]]) -> R | DockyardError:
-    try:
-        return await work()
-    except DockyardError as error:
-        return error
+def _is_final(outcome: object) -> bool:
+    return not isinstance(outcome, UnavailableError | InDoubtError)
 
 
-async def _first_response[R](
-    calls: Collection[asyncio.Task[R | DockyardError]],
-) -> R | DockyardError:
-    """Return the first result or final refusal among hedged calls, or their error if all of them fail.
+def _choose[R](outcomes: Sequence[R | DockyardError]) -> R | DockyardError:
+    """Return the first result or final refusal among hedged calls, or their error if all of them have failed.
 
     `InDoubtError` takes precedence over `UnavailableError`.
     """
-    errors: list[UnavailableError | InDoubtError] = []
-    while calls:
-        done, calls = await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
-        for call in done:
-            outcome = call.result()
-            if not isinstance(outcome, UnavailableError | InDoubtError):
-                return outcome
-            errors.append(outcome)
-
-    return next((error for error in errors if isinstance(error, InDoubtError)), errors[-1])
+    for outcome in outcomes:
+        if _is_final(outcome):
+            return outcome
+    return next((error for error in outcomes if isinstance(error, InDoubtError)), outcomes[-1])

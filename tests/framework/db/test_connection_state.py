@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from sqlalchemy import event, func, select, text
+from sqlalchemy import Engine, event, func, select, text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
@@ -265,3 +265,19 @@ async def test_an_event_of_a_projection_gets_no_setting_of_the_one_before_it(url
         await until(has_projected)
 
     assert seen == ["", ""]
+
+
+async def test_the_sql_of_a_listener_for_all_engines_runs_in_the_transaction(url: str) -> None:
+    def set_tenant(_connection: Any, cursor: Any, *_: Any) -> None:
+        cursor.execute("SET LOCAL app.tenant = 'acme'")
+
+    event.listen(Engine, "before_cursor_execute", set_tenant)
+    database = Database(url, 1, "test")
+    try:
+        async with database.transaction() as connection:
+            tenant = await connection.session.scalar(select(func.current_setting("app.tenant")))
+    finally:
+        event.remove(Engine, "before_cursor_execute", set_tenant)
+        await database.close()
+
+    assert tenant == "acme"

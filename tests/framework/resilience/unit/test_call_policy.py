@@ -5,6 +5,7 @@ import math
 
 import pytest
 
+from dockyard.clock import Clock
 from dockyard.errors import (
     DockyardError,
     InDoubtError,
@@ -21,8 +22,10 @@ from dockyard.request.metadata import (
 from dockyard.resilience.bulkhead import Bulkhead
 from dockyard.resilience.call_policy import MAX_READ_ATTEMPTS, CallPolicy
 from dockyard.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from dockyard.resilience.hedge import MIN_SAMPLES
+from dockyard.resilience.hedge import MIN_SAMPLES, RequestHedger
+from dockyard.resilience.retry import RetryBudget
 from tests.support.fakes.manual_clock import ManualClock
+from tests.support.virtual_time import LoopClock, in_virtual_time
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 TIMEOUT_SECONDS = 5.0
@@ -61,7 +64,7 @@ class InstantSleepClock(ManualClock):
         await asyncio.sleep(0)
 
 
-def make_policy(clock: ManualClock, max_calls: int = 8) -> CallPolicy:
+def make_policy(clock: Clock, max_calls: int = 8) -> CallPolicy:
     breaker = CircuitBreaker("bank", BreakerConfig(min_calls=3, open_seconds=60), clock)
     return CallPolicy("bank", clock, breaker=breaker, max_calls=max_calls)
 
@@ -163,71 +166,93 @@ async def test_a_read_respects_the_request_deadline() -> None:
     assert (raised.value.code, bank.calls) == ("deadline-exceeded", 0)
 
 
-async def warmed_up_policy(
-    clock: ManualClock, bank: GatedFakeBankService, max_calls: int = 8
-) -> CallPolicy:
+async def warmed_up_policy(bank: GatedFakeBankService, max_calls: int = 8) -> CallPolicy:
     """Return a policy for remote calls that has seen enough 10 ms reads to start hedging (duplicating) slow ones."""
 
     async def read() -> int:
-        clock.advance(0.01)
+        await asyncio.sleep(0.01)
         return await bank.balance()
 
-    policy = make_policy(clock, max_calls)
+    policy = make_policy(LoopClock(), max_calls)
     for _ in range(MIN_SAMPLES):
         await policy.read(read, TIMEOUT_SECONDS)
     return policy
 
 
+@in_virtual_time
 async def test_a_slow_read_is_hedged_and_the_first_response_wins() -> None:
-    bank, clock = GatedFakeBankService(), ManualClock()
-    policy = await warmed_up_policy(clock, bank)
+    bank = GatedFakeBankService()
+    policy = await warmed_up_policy(bank)
     bank.gate.clear()
     async with asyncio.TaskGroup() as group:
         slow_read = group.create_task(policy.read(bank.balance, TIMEOUT_SECONDS))
-        await bank.wait_for_calls(MIN_SAMPLES + 1)
-        clock.advance(0.009)
-        for _ in range(5):
-            await asyncio.sleep(0)
+        await asyncio.sleep(0.009)
         assert bank.calls == MIN_SAMPLES + 1
-        clock.advance(0.002)
-        await bank.wait_for_calls(MIN_SAMPLES + 2)
+        await asyncio.sleep(0.002)
+        assert bank.calls == MIN_SAMPLES + 2
         bank.gate.set()
     assert slow_read.result() in {MIN_SAMPLES + 1, MIN_SAMPLES + 2}
 
 
-async def test_the_hedged_call_succeeds_when_the_first_call_fails() -> None:
-    bank, clock = GatedFakeBankService(), ManualClock()
-    policy = await warmed_up_policy(clock, bank)
-    first = asyncio.Event()
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ((0.02, 1), (1.0, 2), 1),
+        ((1.0, 1), (0.02, 2), 2),
+        ((0.02, 1), (0.01, 2), 1),
+        ((0.02, InDoubtError), (0.05, 2), 2),
+        ((0.05, 1), (0.0, UnavailableError), 1),
+        ((1.0, 1), (0.0, RejectedError), RejectedError),
+        ((0.02, InDoubtError), (0.05, UnavailableError), InDoubtError),
+    ],
+)
+@in_virtual_time
+async def test_the_first_final_outcome_of_a_hedged_call_wins_and_ends_the_other(
+    first, second, expected
+) -> None:
+    clock = LoopClock()
+    hedger = RequestHedger(clock, RetryBudget(clock), min_delay_seconds=0.011)
+    calls = [first, second]
 
-    async def read() -> int:
-        number = await bank.balance()
-        if number == MIN_SAMPLES + 1:
-            await first.wait()
-            raise InDoubtError("lost")
-        first.set()
-        await asyncio.sleep(0)
-        return number
+    async def call():
+        seconds, outcome = calls.pop(0)
+        await asyncio.sleep(seconds)
+        if isinstance(outcome, type):
+            raise outcome("no")
+        return outcome
 
-    async with asyncio.TaskGroup() as group:
-        slow_read = group.create_task(policy.read(read, TIMEOUT_SECONDS))
-        await bank.wait_for_calls(MIN_SAMPLES + 1)
-        clock.advance(0.011)
-    assert slow_read.result() == MIN_SAMPLES + 2
+    try:
+        outcome = await hedger.run(call)
+    except DockyardError as error:
+        outcome = type(error)
+
+    assert (outcome, calls) == (expected, [])
+    assert clock.monotonic() < 1
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+    await asyncio.sleep(1)  # No cancellation is left over for the caller.
 
 
+@in_virtual_time
+async def test_the_callers_timeout_ends_both_hedged_calls() -> None:
+    clock = LoopClock()
+    hedger = RequestHedger(clock, RetryBudget(clock), min_delay_seconds=0.01)
+
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(1):
+            await hedger.run(asyncio.Event().wait)
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+@in_virtual_time
 async def test_the_retry_budget_limits_hedging() -> None:
-    bank, clock = GatedFakeBankService(), ManualClock()
-    policy = await warmed_up_policy(clock, bank, max_calls=1000)
+    bank = GatedFakeBankService()
+    policy = await warmed_up_policy(bank, max_calls=1000)
     bank.gate.clear()
     before, reads = bank.calls, 500
     async with asyncio.TaskGroup() as group:
         for _ in range(reads):
             group.create_task(policy.read(bank.balance, TIMEOUT_SECONDS))
-        await bank.wait_for_calls(before + reads)
-        clock.advance(0.011)
-        for _ in range(10):
-            await asyncio.sleep(0)
+        await asyncio.sleep(0.011)
         hedged = bank.calls - before - reads
         bank.gate.set()
     assert 0 < hedged <= 10

@@ -24,6 +24,7 @@ from dockyard.v1 import participant_pb2
 from tests.framework.guarantees.simulation.fake_participant import run_until_idle
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.tracing import in_trace
+from tests.support.virtual_time import in_virtual_time
 
 
 @dataclass(frozen=True)
@@ -349,6 +350,7 @@ async def test_commands_are_resent_after_a_lost_stream() -> None:
     assert server.batched_ids() == [["t1"], ["t1"]]
 
 
+@in_virtual_time
 async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
     server = FakeParticipantServer()
     server.failures = [
@@ -366,7 +368,7 @@ async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
     async with asyncio.TaskGroup() as group:
         task = group.create_task(server.execute("do immediate"))
         await run_until_idle()
-        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1)
+        await asyncio.sleep(COMMAND_HEDGE_DELAY_SECONDS + 0.1)
         await run_until_idle()
         server.gate.set()
     assert type(task.result()) is InDoubtError
@@ -381,7 +383,7 @@ async def execute_twice(server: FakeParticipantServer, spec: str, repetition: st
     async with asyncio.TaskGroup() as group:
         task = group.create_task(server.execute(spec))
         await run_until_idle()
-        server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
+        await asyncio.sleep(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
         await run_until_idle()
         server.gate.set()
 
@@ -390,6 +392,7 @@ async def execute_twice(server: FakeParticipantServer, spec: str, repetition: st
 
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize("repetition", ["resent", "hedged"])
+@in_virtual_time
 async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(
     repetition: str, is_stored: bool
 ) -> None:
@@ -416,6 +419,7 @@ async def test_rejection_of_a_repeated_call_is_final_only_if_it_is_stored(
     ],
     ids=["rejection", "unavailable"],
 )
+@in_virtual_time
 async def test_a_repeated_call_keeps_the_participants_message(
     repetition: str, response: participant_pb2.Result
 ) -> None:
@@ -444,6 +448,7 @@ async def yield_to_loop() -> None:
         await asyncio.sleep(0)
 
 
+@in_virtual_time
 async def test_slow_command_is_hedged() -> None:
     """Check that a participant command without a response is sent a second time after the hedge delay.
 
@@ -455,23 +460,24 @@ async def test_slow_command_is_hedged() -> None:
         async with asyncio.TaskGroup() as group:
             task = group.create_task(server.execute(spec))
             await run_until_idle()
-            server.clock.advance(COMMAND_HEDGE_DELAY_SECONDS - 0.1)
+            await asyncio.sleep(COMMAND_HEDGE_DELAY_SECONDS - 0.1)
             await run_until_idle()
             assert len(server.calls) == 1
-            server.clock.advance(0.2)
+            await asyncio.sleep(0.2)
             await run_until_idle()
             assert server.batched_ids() == [["t1"], ["t1"]]
             server.gate.set()
         assert task.result() == (RESERVATION if spec == "do immediate" else None)
 
 
+@in_virtual_time
 async def test_prepare_is_not_hedged() -> None:
     server = FakeParticipantServer()
     server.gate.clear()
     async with asyncio.TaskGroup() as group:
         group.create_task(server.execute("do prepare"))
         await run_until_idle()
-        server.clock.advance(3 * COMMAND_HEDGE_DELAY_SECONDS)
+        await asyncio.sleep(3 * COMMAND_HEDGE_DELAY_SECONDS)
         await run_until_idle()
         assert len(server.calls) == 1
         server.gate.set()

@@ -99,8 +99,8 @@ MUTANTS = (
     Mutant(
         "hedging ignores the retry budget",
         "libs/dockyard/resilience/hedge.py",
-        "and self._budget.try_withdraw()",
-        "",
+        "is_hedged = self._budget.try_withdraw()",
+        "is_hedged = True",
         (
             "tests/framework/resilience/unit/test_call_policy.py::test_the_retry_budget_limits_hedging",
         ),
