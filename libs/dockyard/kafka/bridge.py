@@ -102,7 +102,7 @@ class KafkaBridge:
             event_type: Handle only the CloudEvents of this `type`. By default the handler gets all records that no
                 other handler gets. A CloudEvent without a handler is skipped.
             skip_existing: Begin after the records that the topic has when this service first imports it.
-            timeout_seconds: How long the handler may run, while later records wait. See `Service.action`.
+            timeout_seconds: How long the handler may run, while its key's later records wait. See `Service.action`.
 
         Raises:
             ValueError: If the topic has a handler for this `event_type`, or one with another `skip_existing`.

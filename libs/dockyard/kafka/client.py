@@ -4,7 +4,8 @@ import asyncio
 import logging
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from itertools import filterfalse
+from typing import Any, NoReturn
 
 from confluent_kafka import (
     IsolationLevel,
@@ -21,7 +22,7 @@ from confluent_kafka.aio import AIOConsumer
 from dockyard.clock import Clock
 from dockyard.context.framework_context import FrameworkContext
 from dockyard.errors import InDoubtError, RejectedError, StartupError, UnavailableError
-from dockyard.kafka.importer import Importer
+from dockyard.kafka.importer import Importer, PartitionEntry
 from dockyard.kafka.records import KafkaRecord
 from dockyard.kafka.settings import KafkaSettings, client_config
 from dockyard.messaging.inbox import AlreadyConsumedError
@@ -31,7 +32,11 @@ from dockyard.telemetry.logs import get_logger
 
 POLL_SECONDS = 1.0
 REQUEST_TIMEOUT_SECONDS = 5
-MAX_BATCH_SIZE = 25
+MAX_BATCH_SIZE = 100
+# The record that reaches this size still fits into a batch.
+MAX_BATCH_BYTES = 4 * 1024 * 1024
+# How often a paused import asks whether its queue has room.
+PAUSE_SECONDS = 0.1
 LOG_INTERVAL_SECONDS = 5.0
 SYSLOG_WARNING = 4
 CONSUMER_CONFIG = {
@@ -150,7 +155,7 @@ class KafkaReader:
         self._admin = AdminClient(self._config)
         self._consumer: AIOConsumer | None = None
         self._topic_id = ""
-        self._batch: list[Message] = []
+        self._batch: list[Any] = []
         # The partitions whose end has not been reached. The lag keeps growing until there are none.
         self._behind: set[int] = set()
 
@@ -205,12 +210,12 @@ class KafkaReader:
         self._importer.forget_offsets()
 
     async def _step(self, consumer: AIOConsumer) -> None:
-        self._batch = []
-        while len(self._batch) < MAX_BATCH_SIZE:
-            message = await consumer.poll(0 if self._batch else POLL_SECONDS)
-            if message is None:
-                break
-            self._batch.append(message)
+        room = await self._importer.count_room()
+        if room <= 0:
+            await self._clock.sleep(PAUSE_SECONDS)
+            return
+
+        await self._read_batch(consumer, min(room, MAX_BATCH_SIZE))
 
         # Only now is it certain that the records are from the topic to which the offsets belong.
         topic = await self._describe()
@@ -223,30 +228,55 @@ class KafkaReader:
             lag_ms = max(0, self._clock.unix_ms() - min(times))
             self._report_lag(lag_ms / 1000)
 
-        for message in self._batch:
-            await self._handle(consumer, message)
+        await self._store_batch(consumer)
         if not self._behind:
             self._report_lag(0)
 
-    async def _handle(self, consumer: AIOConsumer, message: Any) -> None:
-        partition = message.partition()
-        error = message.error()
+    async def _read_batch(self, consumer: AIOConsumer, max_size: int) -> None:
+        """Wait for a message, and add those that follow it at once. A failure is the last message of its batch."""
+        self._batch = []
+        size = 0
 
-        if error is None:
-            self._behind.add(partition)
-            await self._importer.handle(partition, message.offset(), _read_record(message))
+        while len(self._batch) < max_size and size < MAX_BATCH_BYTES:
+            message = await consumer.poll(0 if self._batch else POLL_SECONDS)
+            if message is None:
+                return
+
+            self._batch.append(message)
+            size += len(message)
+            if _is_failure(message):
+                return
+
+    async def _store_batch(self, consumer: AIOConsumer) -> None:
+        entries = []
+        last_records = {}
+        for message in filterfalse(_is_failure, self._batch):
+            partition = message.partition()
+            if message.error() is None:
+                self._behind.add(partition)
+                last_records[partition] = message
+                entries.append(PartitionEntry(partition, message.offset(), _read_record(message)))
+            else:
+                self._behind.discard(partition)
+                entries.append(PartitionEntry(partition, message.offset()))
+
+        await self._importer.store(entries)
+        for message in last_records.values():
             await consumer.store_offsets(message)
-        elif error.name() == "_PARTITION_EOF":
-            self._behind.discard(partition)
-            await self._importer.advance(partition, message.offset())
-        else:
-            if error.name() == "_AUTO_OFFSET_RESET":
-                position = TopicPartition(self._importer.topic, partition)
-                first, end = await consumer.get_watermark_offsets(
-                    position, timeout=REQUEST_TIMEOUT_SECONDS
-                )
-                await self._importer.skip_lost(partition, first, end)
-            raise KafkaException(error)
+
+        if self._batch and _is_failure(self._batch[-1]):
+            await self._fail(consumer, self._batch[-1])
+
+    async def _fail(self, consumer: AIOConsumer, message: Any) -> NoReturn:
+        """Raise the error of a message, after moving its partition's offset if Kafka no longer has that."""
+        error = message.error()
+        if error.name() == "_AUTO_OFFSET_RESET":
+            position = TopicPartition(self._importer.topic, message.partition())
+            first, end = await consumer.get_watermark_offsets(
+                position, timeout=REQUEST_TIMEOUT_SECONDS
+            )
+            await self._importer.skip_lost(message.partition(), first, end)
+        raise KafkaException(error)
 
     async def _describe(self) -> TopicDescription:
         self._admin.poll(0)  # Writes the client's log entries, which say why a connection fails.
@@ -272,6 +302,12 @@ class KafkaReader:
 
     def _report_lag(self, seconds: float) -> None:
         lag_registry.report_lag(f"consumer {self._importer.group}", seconds, self._clock)
+
+
+def _is_failure(message: Message) -> bool:
+    """Return whether a message is neither a record nor the end of a partition."""
+    error = message.error()
+    return error is not None and error.name() != "_PARTITION_EOF"
 
 
 def _read_record(message: Message) -> KafkaRecord:

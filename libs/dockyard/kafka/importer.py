@@ -1,6 +1,7 @@
 """The database side of an import: offsets, handlers and dead letters. It does not need a Kafka client.
 
-The offsets are rows of the inbox, and commit together with the handler's writes. A row holds the next offset to read.
+One transaction moves the offsets and stores the records in the `EventQueue`, from which all replicas handle them.
+The offsets are rows of the inbox. A row holds the next offset to read.
 Its stream has the topic's id, because the offsets of a deleted topic mean nothing in a new one of the same name.
 """
 
@@ -9,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from sqlalchemy import text
@@ -25,8 +26,6 @@ from dockyard.idempotency.barrier import FirstAttemptVerdict
 from dockyard.idempotency.fingerprints import Fingerprint
 from dockyard.idempotency.key_purge import start_key_purge
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
-from dockyard.jobs.retry_rule import InterruptedTooOftenError
-from dockyard.jobs.suspects import UNGUARDED, Suspects
 from dockyard.kafka.records import (
     ANY_TYPE,
     PROBLEM,
@@ -35,22 +34,27 @@ from dockyard.kafka.records import (
     to_delivery,
     to_message,
 )
-from dockyard.messaging.event_envelopes import DeliveredEvent, find_ordering_key
+from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.event_queue import EventQueue
 from dockyard.messaging.inbox import AlreadyConsumedError, Inbox
-from dockyard.messaging.tracing import process_spans
-from dockyard.payloads import Codec, describe_exception
+from dockyard.payloads import Codec
 from dockyard.redaction import note_payloads
 from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
-from dockyard.telemetry.tracing import use_span
 from dockyard.transaction import Transaction
 
 # With this many failed messages the import pauses. A wrong handler would otherwise copy the topic into the database.
 MAX_FAILED_MESSAGES = 10_000
 # The subject of the dead letter that pauses the import of a recreated topic.
 RECREATED = "the topic was recreated"
-COUNT_FAILED = text("SELECT count(*) FROM dockyard.jobs WHERE kind = :kind")
+# Counts the records that have failed, and those that wait behind them.
+COUNT_FAILED = text(
+    """
+    SELECT coalesce(sum(records), 0)::bigint
+      FROM (SELECT count(*) AS records FROM dockyard.jobs WHERE kind = :kind
+             GROUP BY key HAVING bool_or(parked OR failing_since IS NOT NULL)) AS failed_keys
+    """
+)
 
 MessageHandler = Callable[[Transaction, KafkaMessage[Any]], Awaitable[None]]
 
@@ -65,6 +69,14 @@ class ImportHandler:
     codec: Codec[Any]
     skip_existing: bool
     timeout_seconds: float | None
+
+
+class PartitionEntry(NamedTuple):
+    """A record that was read from a partition, or else the partition's end, whose offset has no record yet."""
+
+    partition: int
+    offset: int
+    record: KafkaRecord | None = None
 
 
 class Importer:
@@ -85,8 +97,6 @@ class Importer:
 
         self._topic_id = ""
         self._offsets: dict[str, int] = {}
-        self._begun: set[str] = set()
-        self._suspects = context.get(Suspects)
         self._queue = EventQueue(context, self.group, self._apply, is_grouped=False)
         context.get(start_key_purge)
 
@@ -138,54 +148,31 @@ class Importer:
             if not await Inbox(connection, self.group).has_offsets(self._offsets):
                 raise AlreadyConsumedError
 
-    async def handle(self, partition: int, offset: int, record: KafkaRecord) -> None:
-        """Run a record's handler or queue the record for a retry, and move the offset past it."""
-        stream = self._stream(partition)
-        delivery = to_delivery(record, self.topic, stream, offset)
-        if delivery.type not in {*self._handlers, PROBLEM} and ANY_TYPE in self._handlers:
-            delivery = msgspec.structs.replace(delivery, type=ANY_TYPE)
+    async def count_room(self) -> int:
+        """Return how many more records the queue takes."""
+        async with self._context.database.read() as connection:
+            return await self._queue.count_room(connection)
 
-        is_wanted = delivery.type in {*self._handlers, ANY_TYPE, PROBLEM}
-        if offset < self._offsets[stream] or not is_wanted:
-            await self.advance(partition, delivery.number)
-            return
+    async def store(self, entries: Sequence[PartitionEntry]) -> None:
+        """Queue the new records that have a handler, and move the offsets past all entries."""
+        offsets: dict[str, int] = {}
+        deliveries = []
 
-        # The first record of a partition may have killed the previous process.
-        guard = UNGUARDED if stream in self._begun else self._suspects.guard
-        self._begun.add(stream)
+        for partition, offset, record in entries:
+            stream = self._stream(partition)
+            # Aborted records and Kafka's transaction markers leave gaps, also before the end.
+            next_offset = offset if record is None else offset + 1
+            if next_offset <= offsets.get(stream, self._offsets[stream]):
+                continue
 
-        try:
-            with process_spans(self.group, [delivery]) as (delivery,):
-                async with (
-                    guard(f"record {offset} of {stream}"),
-                    self._moving(stream, delivery.number, runs_handler=True) as connection,
-                ):
-                    subjects = [find_ordering_key(delivery)]
-                    if await self._queue.find_blocked_subjects(connection, subjects):
-                        raise UnavailableError(
-                            "blocked by an earlier deferred message with the same key"
-                        )
+            offsets[stream] = next_offset
+            if record is not None and (delivery := self._select(record, stream, offset)):
+                deliveries.append(delivery)
 
-                    unit = UnitOfWork(self._context, connection)
-                    await self._apply(unit, [delivery])
-        except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
-            # If the offset has moved or the database is unavailable, this fails too.
-            async with self._moving(stream, delivery.number) as connection:
-                is_final = isinstance(error, InterruptedTooOftenError)
-                await self._queue.add(
-                    connection, [delivery], describe_exception(error), dead_lettered=is_final
-                )
+        if offsets:
+            async with self._moving(offsets) as connection:
+                await self._queue.add(connection, deliveries)
             self._queue.wake()
-            self._log_failure(delivery, error)
-        else:
-            unit.notify_committed()
-
-    async def advance(self, partition: int, offset: int) -> None:
-        """Move an offset past records that need no handler, such as aborted ones and Kafka's transaction markers."""
-        stream = self._stream(partition)
-        if offset > self._offsets[stream]:
-            async with self._moving(stream, offset):
-                pass
 
     async def skip_lost(self, partition: int, first: int, end: int) -> None:
         """Move an offset into the range that Kafka still has, and record the loss as a dead letter."""
@@ -197,35 +184,29 @@ class Importer:
                 f"partition {partition} of the Kafka topic {self.topic} has lost records: the import was at offset"
                 f" {old_offset}, and continues at {offset}; check the topic's retention, then skip this dead letter"
             )
-            async with self._moving(stream, offset) as connection:
+            async with self._moving({stream: offset}) as connection:
                 await self._report(connection, stream, stream, problem)
 
-    def _log_failure(self, delivery: DeliveredEvent, error: Exception) -> None:
-        """Log why a record was queued, in its span. The job queue logs the later attempts."""
-        if isinstance(error, UnavailableError):
-            return
-
-        extra = {"group": self.group, "key": delivery.subject, "error": describe_exception(error)}
-        with use_span(delivery.span):
-            if isinstance(error, InterruptedTooOftenError):
-                log.error("job became a dead letter", extra=extra)
-            else:
-                log.warning("import from Kafka queued a failed record", extra=extra, exc_info=error)
+    def _select(self, record: KafkaRecord, stream: str, offset: int) -> DeliveredEvent | None:
+        """Return a record's delivery, with the type of its handler, or None for a CloudEvent that has no handler."""
+        delivery = to_delivery(record, self.topic, stream, offset)
+        if delivery.type in {*self._handlers, ANY_TYPE, PROBLEM}:
+            return delivery
+        if ANY_TYPE in self._handlers:
+            return msgspec.structs.replace(delivery, type=ANY_TYPE)
+        return None
 
     def _stream(self, partition: int) -> str:
         return f"kafka/{self.topic}:{self._topic_id}:{partition}"
 
     @asynccontextmanager
-    async def _moving(
-        self, stream: str, offset: int, *, runs_handler: bool = False
-    ) -> AsyncIterator[Connection]:
-        """Open a transaction that moves an offset from its expected value."""
+    async def _moving(self, offsets: Mapping[str, int]) -> AsyncIterator[Connection]:
+        """Open a transaction that moves the offsets of some streams from their expected values."""
         async with self._context.database.transaction(is_background=True) as connection:
-            inbox = Inbox(connection, self.group)
-            if not await inbox.advance({stream: offset}, self._offsets, runs_handler=runs_handler):
+            if not await Inbox(connection, self.group).advance(offsets, self._offsets):
                 raise AlreadyConsumedError
             yield connection
-        self._offsets[stream] = offset
+        self._offsets |= offsets
 
     async def _report(
         self, connection: Connection, stream: str, subject: str, problem: str

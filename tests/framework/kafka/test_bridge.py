@@ -30,7 +30,7 @@ from dockyard.erasure.eraser import Eraser
 from dockyard.errors import StartupError
 from dockyard.jobs import queue, retry_rule
 from dockyard.kafka import KafkaBridge, KafkaMessage, client, importer
-from dockyard.kafka.importer import Importer, ImportHandler
+from dockyard.kafka.importer import Importer, ImportHandler, PartitionEntry
 from dockyard.kafka.records import KafkaRecord
 from dockyard.kafka.settings import KafkaSettings
 from dockyard.messaging import event_queue
@@ -66,6 +66,11 @@ class Import:
         await replica.open(topic_id, find_start)
         await replica.load_offsets([0])
         return replica
+
+    async def feed(self, replica: Importer, offset: int, record: KafkaRecord) -> None:
+        """Store a record of partition 0, and attempt the jobs that are due."""
+        await replica.store([PartitionEntry(0, offset, record)])
+        await run_jobs(self.running.context)
 
     async def effects(self) -> list[tuple[Any, ...]]:
         return await self.running.rows("SELECT key, number FROM effects ORDER BY position")
@@ -110,14 +115,67 @@ async def test_a_former_owner_is_fenced_off(database: str) -> None:
     async with importing(database, {"*": store}) as test:
         former, owner = await test.join(), await test.join()
         for offset in (0, 2, 2, 6):
-            await owner.handle(0, offset, reading(offset))
+            await test.feed(owner, offset, reading(offset))
         for offset in (0, 7):
             with pytest.raises(AlreadyConsumedError):
-                await former.handle(0, offset, reading(offset))
+                await test.feed(former, offset, reading(offset))
         with pytest.raises(AlreadyConsumedError):
             await former.check()
         assert await test.effects() == [("a", 0), ("a", 2), ("a", 6)]
         assert await former.load_offsets([0, 1]) == {0: 7, 1: 0}
+
+
+async def test_a_batch_is_stored_with_its_offsets_and_its_keys_run_concurrently(
+    database: str,
+) -> None:
+    both_keys = asyncio.Barrier(2)
+
+    async def handle(tx: Transaction, message: KafkaMessage[Reading]) -> None:
+        await both_keys.wait()
+        await store(tx, message)
+
+    async with importing(database, {"*": handle}) as test:
+        replica = await test.join()
+        await replica.load_offsets([0, 1])
+        entries = [
+            PartitionEntry(partition, offset, reading(offset, key))
+            for offset in (0, 1, 1, 2)
+            for partition, key in enumerate([b"a", b"b"])
+        ]
+        await replica.store([*entries, PartitionEntry(1, 5)])
+        assert await replica.load_offsets([0, 1]) == {0: 3, 1: 5}
+
+        await run_jobs(test.running.context)
+        by_key = sorted(await test.effects(), key=lambda effect: effect[0])
+        assert by_key == [(key, number) for key in "ab" for number in range(3)]
+
+
+async def test_waiting_records_take_room_but_are_no_failures(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(importer, "MAX_FAILED_MESSAGES", 2)
+    count = event_queue.MAX_WAITING_EVENTS + 1
+
+    async with importing(database, {"*": store}) as test:
+        replica = await test.join()
+        assert await replica.count_room() > 0
+
+        await replica.store([PartitionEntry(0, n, reading(n, key=None)) for n in range(count)])
+        assert await replica.count_room() == 0
+        await replica.check()
+
+
+async def test_two_copies_of_a_cloudevent_without_a_key_take_effect_once(database: str) -> None:
+    copy = reading(1, key=None, id="1", source="/meters")
+
+    async with importing(database, {"*": store}) as test:
+        replica = await test.join()
+        await replica.store([PartitionEntry(0, offset, copy) for offset in range(6)])
+        while await run_jobs(test.running.context):
+            pass
+
+        assert await test.effects() == [("", 1)]
+        assert await test.running.rows("SELECT FROM dockyard.jobs") == []
 
 
 async def test_odd_records_are_handled_or_become_dead_letters(database: str) -> None:
@@ -140,7 +198,7 @@ async def test_odd_records_are_handled_or_become_dead_letters(database: str) -> 
     async with importing(database, {"*": store}) as test:
         replica = await test.join()
         for offset, record in enumerate([*invalid, *(reading(1, key) for key in keys)]):
-            await replica.handle(0, offset, record)
+            await test.feed(replica, offset, record)
         await run_jobs(test.running.context)
         dead_letters = await test.dead_letters()
         assert len(dead_letters) == len(invalid)
@@ -155,7 +213,7 @@ async def test_odd_records_are_handled_or_become_dead_letters(database: str) -> 
 async def test_the_dead_letter_of_a_schema_registry_record_says_why(database: str) -> None:
     async with importing(database, {"*": store}) as test:
         replica = await test.join()
-        await replica.handle(0, 0, KafkaRecord(None, b'\0\0\0\0\x07{"number": 1}', {}))
+        await test.feed(replica, 0, KafkaRecord(None, b'\0\0\0\0\x07{"number": 1}', {}))
         await run_jobs(test.running.context)
 
         (dead_letter,) = await test.dead_letters()
@@ -180,7 +238,7 @@ async def test_a_dead_letter_holds_back_only_its_key_until_it_is_retried(
         )
         replica = await test.join()
         for offset, record in enumerate([reading(0, type="fails"), reading(1), reading(2, b"b")]):
-            await replica.handle(0, offset, record)
+            await test.feed(replica, offset, record)
         await run_jobs(test.running.context)
         assert await test.effects() == [("b", 2)]
         (dead_letter,) = await test.dead_letters()
@@ -199,18 +257,18 @@ async def test_the_first_failure_of_a_record_is_logged_in_its_span(
 
     log = io.StringIO()
     handler = create_json_handler("test", log)
-    logger = logging.getLogger("dockyard.kafka")
+    logger = logging.getLogger("dockyard.jobs")
 
     async with importing(database, {"*": handle}) as test:
         replica = await test.join()
         logger.addHandler(handler)
         try:
-            await replica.handle(0, 0, reading(0))
+            await test.feed(replica, 0, reading(0))
         finally:
             logger.removeHandler(handler)
 
     (span,) = spans.get_finished_spans()
-    line = json.loads(log.getvalue())
+    line = json.loads(log.getvalue().splitlines()[0])
     assert line["span_id"] == f"{span.context.span_id:016x}"
     assert "no such sensor" in line["exception"]
 
@@ -225,7 +283,7 @@ async def test_a_lost_database_connection_makes_no_dead_letter(database: str) ->
 
     async with importing(database, {"*": handle}) as test:
         replica = await test.join()
-        await replica.handle(0, 0, reading(0))
+        await test.feed(replica, 0, reading(0))
         while await run_jobs(test.running.context):
             pass
         assert await test.effects() == [("a", 0)]
@@ -244,8 +302,11 @@ async def test_a_commit_in_doubt_does_not_queue_the_record_again(
     async with importing(database, {"*": store}) as test:
         replica = await test.join()
         monkeypatch.setattr(Connection, "commit", lose_response)
-        with pytest.raises(AlreadyConsumedError):
-            await replica.handle(0, 0, reading(0))
+        for error_type in (InDoubtError, AlreadyConsumedError):
+            with pytest.raises(error_type):
+                await test.feed(replica, 0, reading(0))
+
+        await run_jobs(test.running.context)
         assert await test.effects() == [("a", 0)]
         assert await test.running.rows("SELECT FROM dockyard.jobs") == []
 
@@ -265,11 +326,12 @@ async def test_a_handler_starts_a_saga_and_cannot_use_its_transaction_later(data
     async def handle(tx: Transaction, message: KafkaMessage[Reading]) -> None:
         transactions.append(tx)
         saga_ids.append(tx.new_id("bill"))
-        sagas.start(tx, saga, saga_ids[0], message.value)
+        sagas.start(tx, saga, saga_ids[-1], message.value)
 
     async with importing(database, {"*": handle}, service) as test:
-        await (await test.join()).handle(0, 0, reading(7))
-        assert (await sagas.wait(saga_ids[0], WAIT_TIMEOUT_SECONDS)).state == "completed"
+        await test.feed(await test.join(), 0, reading(7))
+        await until(test.effects)
+        assert (await sagas.wait(saga_ids[-1], WAIT_TIMEOUT_SECONDS)).state == "completed"
         assert await test.effects() == [("billed", 7)]
         with pytest.raises(RuntimeError, match="this transaction has ended"):
             transactions[0].publish(READINGS, Reading(8))
@@ -294,7 +356,7 @@ async def test_cloudevents_reach_the_handler_of_their_type_once(database: str) -
     async with importing(database, {"read": store}) as test:
         replica = await test.join()
         for offset, record in enumerate(records):
-            await replica.handle(0, offset, record)
+            await test.feed(replica, offset, record)
         assert await test.effects() == [("a", 1), ("a", 3)]
         assert await test.running.rows("SELECT (attributes->'number')::int FROM dockyard.jobs") == [
             (5,)
@@ -306,7 +368,7 @@ async def test_an_import_pauses_for_a_recreated_topic_and_for_too_many_failures(
 ) -> None:
     monkeypatch.setattr(importer, "MAX_FAILED_MESSAGES", 2)
     async with importing(database, {"*": store}) as test:
-        await (await test.join()).handle(0, 5, reading(0))
+        await test.feed(await test.join(), 5, reading(0))
         await test.join("second")
         replica = await test.join("second")
         with pytest.raises(UnavailableError, match="paused"):
@@ -316,7 +378,7 @@ async def test_an_import_pauses_for_a_recreated_topic_and_for_too_many_failures(
         assert await replica.load_offsets([0]) == {0: 0}
         for offset in range(2):
             await replica.check()
-            await replica.handle(0, offset, KafkaRecord(None, None, {}))
+            await test.feed(replica, offset, KafkaRecord(None, None, {}))
         with pytest.raises(UnavailableError, match="paused"):
             await replica.check()
 
@@ -332,9 +394,8 @@ async def test_an_erasure_reaches_a_failed_message(database: str) -> None:
     service.erasure()
     async with run_service(service, database) as running:
         test = Import(running, {"*": ImportHandler(fail, codec_for(Moved), False, 60)})
-        await (await test.join(topic="moves")).handle(
-            0, 0, KafkaRecord(b"ada", b'{"street": "Quay"}', {"ce_type": b"moved"})
-        )
+        record = KafkaRecord(b"ada", b'{"street": "Quay"}', {"ce_type": b"moved"})
+        await test.feed(await test.join(topic="moves"), 0, record)
         await Eraser(
             running.context, service.registry.list_stored_types(), None
         )._erase_unfinished_work("ada")

@@ -14,6 +14,13 @@ MUTANTS = (
         (f"{TESTS}::test_a_former_owner_is_fenced_off",),
     ),
     Mutant(
+        "the records that only wait for their turn pause an import as failures",
+        IMPORTER,
+        " HAVING bool_or(parked OR failing_since IS NOT NULL)",
+        "",
+        (f"{TESTS}::test_waiting_records_take_room_but_are_no_failures",),
+    ),
+    Mutant(
         "a CloudEvent that its producer has written twice takes effect twice",
         IMPORTER,
         "return not isinstance(verdict, FirstAttemptVerdict)",
