@@ -67,16 +67,17 @@ LOCK_CURRENT = text(f"SELECT FROM dockyard.jobs WHERE {IS_CURRENT_SQL} FOR UPDAT
 DELETE_CURRENT = text(f"DELETE FROM dockyard.jobs WHERE {IS_CURRENT_SQL}").bindparams(  # noqa: S608
     *IDENTITY_PARAMETERS
 )
-# With an equality, the planner may walk the primary key past all jobs of another key.
+# With an equality, the planner may walk the primary key past all jobs of another key. Without the id, the search would
+# pass all the finished jobs of its key, whose index entries stay while another transaction has an old snapshot.
 PROMOTE = text(
     """
     UPDATE dockyard.jobs SET due_at = now()
      WHERE due_at IS NULL AND id = ANY(ARRAY(
            SELECT (SELECT CASE WHEN (kind, key) = (:kind, ended.key) THEN id END FROM dockyard.jobs
-                    WHERE (kind, key) >= (:kind, ended.key) ORDER BY kind, key, id LIMIT 1)
-             FROM unnest(:keys) AS ended (key)))
+                    WHERE (kind, key, id) >= (:kind, ended.key, ended.min_id) ORDER BY kind, key, id LIMIT 1)
+             FROM unnest(:keys, :min_ids) AS ended (key, min_id)))
     """
-).bindparams(*text_arrays("keys"))
+).bindparams(*text_arrays("keys"), *bigint_arrays("min_ids"))
 # A replacement updates its predecessor's row, so a cancellation that waits for that row's lock deletes the replacement.
 # The delay is in seconds, because an interval's day has 23 or 25 hours when the session's time zone changes its offset.
 REPLACE = text(
@@ -220,14 +221,20 @@ async def finish_jobs(connection: Connection, jobs: Sequence[Job]) -> bool:
     keys = [job.key for job in jobs]
 
     count = await connection.count(DELETE_CURRENT, identify(jobs))
-    await promote_successors(connection, kind, keys)
+    await promote_successors(connection, kind, keys, min_ids=[job.id for job in jobs])
     return count == len(jobs)
 
 
-async def promote_successors(connection: Connection, kind: str, keys: Sequence[str]) -> None:
-    """Make the first job of each key due, after this transaction has deleted its predecessor."""
-    await connection.execute(LOCK_KEYS, {"kind": kind, "keys": keys})
-    await connection.execute(PROMOTE, {"kind": kind, "keys": keys})
+async def promote_successors(
+    connection: Connection, kind: str, keys: Sequence[str], *, min_ids: Sequence[int] = ()
+) -> None:
+    """Make the first job of each key due, after this transaction has deleted its predecessor.
+
+    `min_ids` may have, for each key, the id of a job that has been its first.
+    """
+    values = {"kind": kind, "keys": keys}
+    await connection.execute(LOCK_KEYS, values)
+    await connection.execute(PROMOTE, {**values, "min_ids": min_ids or [0] * len(keys)})
 
 
 def identify(jobs: Sequence[Job]) -> dict[str, list[int]]:

@@ -29,7 +29,7 @@ from dockyard.errors import UnknownContractError
 from dockyard.jobs import queue
 from dockyard.jobs.queue import MAX_FAILURES, JobQueue
 from dockyard.jobs.suspects import PARKED_LEVEL, Suspects
-from dockyard.jobs.table import append_jobs, promote_successors
+from dockyard.jobs.table import Job, NewJob, append_jobs, finish_jobs, promote_successors
 from dockyard.messaging.event_envelopes import DeliveredEvent
 from dockyard.messaging.event_queue import to_job
 from dockyard.participant.action_command import ActionCommand
@@ -54,6 +54,9 @@ SELECT_STATE = "SELECT failures, parked FROM dockyard.jobs WHERE split_part(key,
 SELECT_DELAY = "SELECT round(extract(epoch FROM due_at - failing_since))::int FROM dockyard.jobs"
 COUNT_READ_ROWS = text(
     "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'jobs'"
+)
+COUNT_READ_ENTRIES = text(
+    "SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_stat_user_indexes WHERE relname = 'jobs'"
 )
 OUTAGES = [
     UnavailableError("down"),
@@ -399,6 +402,29 @@ async def test_the_backlog_of_one_key_is_not_read_for_another(worker: Worker) ->
             await worker._add(tx, key)
         await promote_successors(tx.connection, kind, ["a", "gone"])
         assert await tx.connection.scalar(COUNT_READ_ROWS) < 100
+
+
+@pytest.mark.parametrize("stopped", ["delivery"], indirect=True)
+async def test_a_job_finds_its_successor_without_passing_the_finished_ones(worker: Worker) -> None:
+    kind = KINDS["delivery"]
+    async with worker.running.service.transaction() as tx:
+        await append_jobs(tx.connection, kind, [NewJob("busy", b"")] * 2000)
+    *_, (first_id,), (second_id,) = await worker.running.rows(
+        "SELECT id FROM dockyard.jobs ORDER BY id"
+    )
+    first = Job(first_id, 0, kind, "busy", b"", "", 0, 0, 0, 0, attributes={}, claimed_at=0)
+
+    # The entries of these jobs stay in the index, as they do while a backup has its snapshot.
+    async with worker.running.service.transaction() as tx:
+        await tx.session.execute(text("DELETE FROM dockyard.jobs WHERE id < :id"), {"id": first_id})
+        await tx.session.execute(text("SET LOCAL enable_seqscan = off"))
+        before = await tx.connection.scalar(COUNT_READ_ENTRIES)
+
+        assert await finish_jobs(tx.connection, [first])
+        assert await tx.connection.scalar(COUNT_READ_ENTRIES) - before < 100
+
+    due = await worker.running.rows("SELECT id FROM dockyard.jobs WHERE due_at IS NOT NULL")
+    assert due == [(second_id,)]
 
 
 @pytest.mark.parametrize("step", ["local", "external"])
