@@ -19,14 +19,14 @@ import typer
 
 from dockyard.errors import DockyardError
 from dockyard_cli import PlatformEndpoints, print_stderr
-from dockyard_cli.api_client import ensure_platform
-from dockyard_cli.local.install_servers import install_missing_servers
-from dockyard_cli.local.options import PlatformOptions
-from dockyard_cli.local.platform import MIN_PORT_OFFSET, LocalPlatform, temporary_platform
-from dockyard_cli.local.service_config import claim_free_offset
 from dockyard_cli.options_and_output import parse_home
 from dockyard_cli.user_input import parse_path
-from lab.load.order_generator import LIFTED_ORDER_LIMITS
+lazy from dockyard_cli.api_client import ensure_platform
+lazy from dockyard_cli.local.install_servers import install_missing_servers
+lazy from dockyard_cli.local.options import PlatformOptions
+lazy from dockyard_cli.local.platform import MIN_PORT_OFFSET, LocalPlatform, temporary_platform
+lazy from dockyard_cli.local.service_config import claim_free_offset
+lazy from lab.load.order_generator import LIFTED_ORDER_LIMITS
 
 ExplicitHomeOption = Annotated[
     Path | None,

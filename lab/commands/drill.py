@@ -7,11 +7,10 @@ from typing import Annotated
 import typer
 from rich.console import Group, RenderableType
 
-from lab.drill.overload import MIN_OVERLOAD_SECONDS
+from lab.load.goodput import MIN_OVERLOAD_SECONDS, RAMP_UP_SECONDS
 lazy from dockyard_cli import JsonOption, PlainTextLine, ResponsiveTable, exit_codes_help
 lazy from lab.drill.registry import DRILLS
 lazy from lab.drill.report import DrillReport, DrillResult, format_metric
-lazy from lab.load.goodput import RAMP_UP_SECONDS
 lazy from lab.report import PlotOption, Reporter
 
 SUMMARIES = {

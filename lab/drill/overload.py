@@ -9,7 +9,7 @@ from statistics import fmean
 from lab.drill.definition import DrillDefinition
 from lab.drill.environment import SAMPLE_INTERVAL_SECONDS, DrillEnvironment
 from lab.drill.report import ControlGroupCriterion, DrillResult, MetricLimit, build_open_loop_result
-from lab.load.goodput import count_goodput_by_second, steady_goodput
+from lab.load.goodput import MIN_OVERLOAD_SECONDS, count_goodput_by_second, steady_goodput
 from lab.load.machine import read_resident_bytes
 from lab.load.open_loop import RECOVERY_TIME_METRIC, RequestOutcome, find_recovery_second, p99_ms
 
@@ -19,8 +19,6 @@ OVERLOAD_FACTOR = 3.0
 RECOVERY_LOAD_FACTOR = 0.6
 
 LIGHT_LOAD_SECONDS = 5.0
-# A shorter overload can end before the goodput collapses.
-MIN_OVERLOAD_SECONDS = 35
 RECOVERY_PHASE_SECONDS = 15.0
 
 GOODPUT_METRIC = "goodput, % of capacity"

@@ -4,10 +4,12 @@ from collections import Counter
 from collections.abc import Sequence
 from statistics import fmean
 
-from lab.load.open_loop import RequestSample
+lazy from lab.load.open_loop import RequestSample
 
 # The start of a load is not counted: until its queues have filled, even an unprotected platform responds in time.
 RAMP_UP_SECONDS = 5
+# A shorter overload can end before the goodput collapses.
+MIN_OVERLOAD_SECONDS = 35
 
 
 def count_goodput_by_second(samples: Sequence[RequestSample], seconds: int) -> list[int]:

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from joserfc import jwt
-from joserfc.jwk import ECKey
+lazy from joserfc import jwt
+lazy from joserfc.jwk import ECKey
 
-from dockyard.clock import SystemClock
+lazy from dockyard.clock import SystemClock
 
 ISSUER = "urn:dockyard:development"
 AUDIENCE = "dockyard"

@@ -53,6 +53,7 @@ def test_quick_commands_import_no_server_library() -> None:
 def test_the_help_of_other_commands_imports_no_server_library() -> None:
     others = ("up", "dev", "check", "asyncapi", "new", "migrate", "deploy", "audit", "demo", "tour")
     assert not imported_by(*others) & SERVER_LIBRARIES
+    assert not imported_by("bench", "demo", "drill", "token") & {*SERVER_LIBRARIES, "joserfc"}
 
 
 def test_the_summaries_in_the_tables_match_the_commands() -> None:
