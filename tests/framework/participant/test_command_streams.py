@@ -31,6 +31,7 @@ from dockyard.participant import servicer
 from dockyard.participant.grpc_commands import MAX_COMMANDS
 from dockyard.participant.servicer import PARTICIPANT_SERVICE, ParticipantServicer
 from dockyard.request.metadata import Deadline
+from dockyard.resilience.call_policy import CallPolicy
 from dockyard.resilience.grpc_service_client import GrpcServiceClient
 from dockyard.saga.declaration.definition import RemoteActivity
 from dockyard.saga.steps.command_batches import create_command_batcher
@@ -41,6 +42,7 @@ from dockyard.testing.fault_proxy import FaultProxy
 from dockyard.timeouts import FixedTimeouts
 from dockyard.v1 import participant_pb2, participant_pb2_grpc
 from tests.framework.participant.echo_commands import ECHO, Name, command
+from tests.framework.participant.unit.echo_participant import NoHedging
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.socket_servers import closed_port, serve_grpc, unresponsive_grpc_server
 from tests.support.tokens import allow_all
@@ -88,9 +90,8 @@ def make_multiplexer(peer: grpc.aio.Channel) -> GrpcCommandMultiplexer:
 
 
 def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
-    return RemoteParticipant(
-        "trips", create_command_batcher(GrpcServiceClient("hotels", peer), CLOCK)
-    )
+    client = GrpcServiceClient("hotels", peer, CallPolicy("hotels", budget=NoHedging(CLOCK)))
+    return RemoteParticipant("trips", create_command_batcher(client, CLOCK))
 
 
 def result_name(result: participant_pb2.Result) -> str:

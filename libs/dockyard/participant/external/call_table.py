@@ -466,6 +466,7 @@ def _to_pending_answers(rows: Rows) -> dict[BarrierKey, PendingAnswer | None]:
 def _call_columns(calls: Collection[UnfinishedCall]) -> dict[str, list[Any]]:
     commands = [call.command for call in calls]
     arguments = [split_note(call.argument) for call in calls]
+
     return {
         **_key_columns(commands),
         "actions": [command.action.name for command in commands],

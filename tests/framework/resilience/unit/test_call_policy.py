@@ -26,7 +26,7 @@ from dockyard.resilience.hedge import MIN_SAMPLES, RequestHedger
 from dockyard.resilience.retry import RetryBudget
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.virtual_time import LoopClock, in_virtual_time
-from tests.support.waiting import WAIT_TIMEOUT_SECONDS
+from tests.support.waiting import WAIT_TIMEOUT_SECONDS, work_for
 
 TIMEOUT_SECONDS = 5.0
 
@@ -170,7 +170,7 @@ async def warmed_up_policy(bank: GatedFakeBankService, max_calls: int = 8) -> Ca
     """Return a policy for remote calls that has seen enough 10 ms reads to start hedging (duplicating) slow ones."""
 
     async def read() -> int:
-        await asyncio.sleep(0.01)
+        await work_for(0.01)
         return await bank.balance()
 
     policy = make_policy(LoopClock(), max_calls)
@@ -186,9 +186,9 @@ async def test_a_slow_read_is_hedged_and_the_first_response_wins() -> None:
     bank.gate.clear()
     async with asyncio.TaskGroup() as group:
         slow_read = group.create_task(policy.read(bank.balance, TIMEOUT_SECONDS))
-        await asyncio.sleep(0.009)
+        await work_for(0.009)
         assert bank.calls == MIN_SAMPLES + 1
-        await asyncio.sleep(0.002)
+        await work_for(0.002)
         assert bank.calls == MIN_SAMPLES + 2
         bank.gate.set()
     assert slow_read.result() in {MIN_SAMPLES + 1, MIN_SAMPLES + 2}
@@ -216,7 +216,7 @@ async def test_the_first_final_outcome_of_a_hedged_call_wins_and_ends_the_other(
 
     async def call():
         seconds, outcome = calls.pop(0)
-        await asyncio.sleep(seconds)
+        await work_for(seconds)
         if isinstance(outcome, type):
             raise outcome("no")
         return outcome
@@ -229,7 +229,7 @@ async def test_the_first_final_outcome_of_a_hedged_call_wins_and_ends_the_other(
     assert (outcome, calls) == (expected, [])
     assert clock.monotonic() < 1
     assert asyncio.all_tasks() == {asyncio.current_task()}
-    await asyncio.sleep(1)  # No cancellation is left over for the caller.
+    await work_for(1)  # No cancellation is left over for the caller.
 
 
 @in_virtual_time
@@ -252,7 +252,7 @@ async def test_the_retry_budget_limits_hedging() -> None:
     async with asyncio.TaskGroup() as group:
         for _ in range(reads):
             group.create_task(policy.read(bank.balance, TIMEOUT_SECONDS))
-        await asyncio.sleep(0.011)
+        await work_for(0.011)
         hedged = bank.calls - before - reads
         bank.gate.set()
     assert 0 < hedged <= 10

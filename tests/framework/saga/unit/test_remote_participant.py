@@ -25,6 +25,7 @@ from tests.framework.guarantees.simulation.fake_participant import run_until_idl
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.tracing import in_trace
 from tests.support.virtual_time import in_virtual_time
+from tests.support.waiting import work_for
 
 
 @dataclass(frozen=True)
@@ -138,6 +139,7 @@ async def test_command_propagates_traceparent_tracestate_and_baggage() -> None:
     )
 
 
+@in_virtual_time
 async def test_commands_queued_during_a_call_share_the_next_batch() -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -155,6 +157,7 @@ async def test_commands_queued_during_a_call_share_the_next_batch() -> None:
     ]
 
 
+@in_virtual_time
 async def test_prepares_are_sent_individually_and_block_no_batch() -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -176,6 +179,7 @@ async def test_prepares_are_sent_individually_and_block_no_batch() -> None:
     "completion",
     ["confirm reserve", "undo reserve", "undo immediate", "confirm prepare", "undo prepare"],
 )
+@in_virtual_time
 async def test_confirm_and_undo_do_not_queue_behind_actions(completion: str) -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -190,6 +194,7 @@ async def test_confirm_and_undo_do_not_queue_behind_actions(completion: str) -> 
 
 
 @pytest.mark.parametrize("decision", ["confirm prepare", "undo prepare"])
+@in_virtual_time
 async def test_two_phase_decision_does_not_wait_for_other_calls(decision: str) -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -224,6 +229,7 @@ async def test_call_timeout_has_an_upper_limit() -> None:
     assert server.timeouts == [10.0]
 
 
+@in_virtual_time
 async def test_command_that_expires_in_the_queue_is_not_sent() -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -246,6 +252,7 @@ async def test_command_that_expires_in_the_queue_is_not_sent() -> None:
 @pytest.mark.parametrize(
     ("first", "second"), [("confirm prepare", "undo prepare"), ("do prepare", "do prepare")]
 )
+@in_virtual_time
 async def test_commands_with_the_same_key_never_overlap(first: str, second: str) -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -326,6 +333,7 @@ async def test_rejections_and_faults_map_to_errors(
     assert result.code == code
 
 
+@in_virtual_time
 async def test_drain_finishes_in_flight_commands_and_rejects_new_ones() -> None:
     server = FakeParticipantServer()
     server.gate.clear()
@@ -368,7 +376,7 @@ async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
     async with asyncio.TaskGroup() as group:
         task = group.create_task(server.execute("do immediate"))
         await run_until_idle()
-        await asyncio.sleep(COMMAND_HEDGE_DELAY_SECONDS + 0.1)
+        await work_for(COMMAND_HEDGE_DELAY_SECONDS + 0.1)
         await run_until_idle()
         server.gate.set()
     assert type(task.result()) is InDoubtError
@@ -383,7 +391,7 @@ async def execute_twice(server: FakeParticipantServer, spec: str, repetition: st
     async with asyncio.TaskGroup() as group:
         task = group.create_task(server.execute(spec))
         await run_until_idle()
-        await asyncio.sleep(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
+        await work_for(COMMAND_HEDGE_DELAY_SECONDS + 0.1 if repetition == "hedged" else 0)
         await run_until_idle()
         server.gate.set()
 
@@ -460,10 +468,10 @@ async def test_slow_command_is_hedged() -> None:
         async with asyncio.TaskGroup() as group:
             task = group.create_task(server.execute(spec))
             await run_until_idle()
-            await asyncio.sleep(COMMAND_HEDGE_DELAY_SECONDS - 0.1)
+            await work_for(COMMAND_HEDGE_DELAY_SECONDS - 0.1)
             await run_until_idle()
             assert len(server.calls) == 1
-            await asyncio.sleep(0.2)
+            await work_for(0.2)
             await run_until_idle()
             assert server.batched_ids() == [["t1"], ["t1"]]
             server.gate.set()
@@ -477,7 +485,7 @@ async def test_prepare_is_not_hedged() -> None:
     async with asyncio.TaskGroup() as group:
         group.create_task(server.execute("do prepare"))
         await run_until_idle()
-        await asyncio.sleep(3 * COMMAND_HEDGE_DELAY_SECONDS)
+        await work_for(3 * COMMAND_HEDGE_DELAY_SECONDS)
         await run_until_idle()
         assert len(server.calls) == 1
         server.gate.set()
