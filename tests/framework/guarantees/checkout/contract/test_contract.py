@@ -5,6 +5,7 @@ import pytest
 from tests.framework.guarantees.checkout.contract.contract_cases import (
     CASES,
     FAULT_CASES,
+    MIXED_MODE_CASES,
     NAIVE_SAFE_CASES,
     ContractCase,
 )
@@ -35,7 +36,11 @@ def _case_id(value: object) -> str:
 
 
 def _marks(case: ContractCase, coordination: str) -> list[pytest.MarkDecorator]:
-    return [] if coordination in CI_MODES.get(case.__name__, MODES) else [pytest.mark.sweep]
+    marks = [] if coordination in CI_MODES.get(case.__name__, MODES) else [pytest.mark.sweep]
+    # These orders take turns at a locked row, and must all get it before their holds expire.
+    if case in MIXED_MODE_CASES:
+        marks.append(pytest.mark.real_timeouts)
+    return marks
 
 
 @pytest.mark.parametrize(
