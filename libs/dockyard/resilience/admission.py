@@ -29,8 +29,10 @@ from dockyard.telemetry.logs import get_logger
 DEFAULT_MIN_CONCURRENCY = 2
 DEFAULT_MAX_CONCURRENCY = 256
 DEFAULT_MAX_LATENCY_SECONDS = 2.5
-# The service counts as overloaded for this long after a refusal, or for as long as its work takes if that is longer.
+# The service counts as overloaded for this long after a refusal, or for some latencies if that is longer.
 OVERLOAD_WINDOW_SECONDS = 1.0
+# Work that runs in batches frees its slots together, so an overload can have a whole latency without a refusal.
+OVERLOAD_WINDOW_LATENCIES = 2
 # The queue's bound during overload, as a share of the limit. A queue that never drains only adds latency (Nichols and
 # Jacobson, "Controlling Queue Delay", 2012), but a short one refills the slots when a batch of work finishes.
 OVERLOAD_QUEUE_SHARE = 0.25
@@ -49,6 +51,8 @@ TIMEOUT_CODES = frozenset(
 )
 # How many refused requests a process examines for being replays. The look-ups must not add much to an overload.
 REPLAY_CHECKS = RateLimitPolicy("replay checks", quota=100, window_seconds=5)
+# While load is shed, a look-up takes CPU time from the admitted work, and costs about half as much as that work.
+SHEDDING_REPLAY_CHECKS = RateLimitPolicy("replay checks", quota=25, window_seconds=5)
 
 # Returns a true value if the result of the current request is already stored under its idempotency key.
 ReplayCheck = Callable[[], Awaitable[object]]
@@ -120,7 +124,7 @@ class AdmissionController:
     def is_overloaded(self) -> bool:
         """True if admission control refused work for lack of capacity a moment ago."""
         latency_seconds = min(self._limit.latency_seconds, self._queue_timeout_seconds)
-        window_seconds = max(OVERLOAD_WINDOW_SECONDS, latency_seconds)
+        window_seconds = max(OVERLOAD_WINDOW_SECONDS, OVERLOAD_WINDOW_LATENCIES * latency_seconds)
         return self._clock.monotonic() < self._last_shed_at + window_seconds
 
     def check(self) -> None:
@@ -145,7 +149,7 @@ class AdmissionController:
 
         Args:
             key: Identifies the work for `release`.
-            is_replay: Called before a refusal, within the limit `REPLAY_CHECKS`. If it returns a true value, the
+            is_replay: Called before a refusal, within a `ReplayCheckBudget`. If it returns a true value, the
                 request continues without a slot, because it starts no work. See `CommandHandler.find_result`.
 
         Raises:
@@ -158,8 +162,8 @@ class AdmissionController:
                 self._limit.start(key)
             else:
                 await self._wait_in_queue(key)
-        except OverloadedError:
-            if not (is_replay and self._replay_checks.take() and await is_replay()):
+        except OverloadedError as error:
+            if not (is_replay and self._replay_checks.take(error) and await is_replay()):
                 self.count_refusal()
                 raise
 
@@ -200,11 +204,14 @@ class AdmissionController:
         self.release(key)
 
     def _max_queue_length(self) -> int:
-        unused = self._max_concurrency - len(self.in_flight)
+        length = OVERLOAD_QUEUE_SHARE * self._limit.limit
         if not self.is_overloaded:
-            return unused
+            # Work that times out in the queue has used CPU time for nothing, and has delayed the admitted work.
+            starting_in_time = self._limit.max_throughput * self._queue_timeout_seconds
+            length = max(length, starting_in_time)
 
-        return min(unused, math.ceil(OVERLOAD_QUEUE_SHARE * self._limit.limit))
+        unused = self._max_concurrency - len(self.in_flight)
+        return math.ceil(min(length, unused))
 
     async def _wait_in_queue(self, key: Hashable) -> None:
         admitted = asyncio.get_running_loop().create_future()
@@ -254,16 +261,17 @@ class AdmissionController:
 
 
 class ReplayCheckBudget:
-    """A limit of `REPLAY_CHECKS` for one process."""
+    """A limit of `REPLAY_CHECKS` for one process, or of `SHEDDING_REPLAY_CHECKS` while it sheds load."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._arrival_us = 0
 
-    def take(self) -> bool:
-        """Use up one check, and return whether there was one left."""
+    def take(self, refusal: OverloadedError) -> bool:
+        """Use up one check for a refused request, and return whether there was one left."""
+        policy = SHEDDING_REPLAY_CHECKS if isinstance(refusal, LoadShedError) else REPLAY_CHECKS
         now_us = round(self._clock.monotonic() * MICROSECONDS_PER_SECOND)
-        decision = decide(REPLAY_CHECKS, self._arrival_us, now_us)
+        decision = decide(policy, self._arrival_us, now_us)
         self._arrival_us = now_us + decision.reset_us
         return decision.allowed
 

@@ -403,7 +403,11 @@ def install_early_refusal(
         try:
             get_admission_controller(app).check()
         except OverloadedError as error:
-            if pass_replays and IDEMPOTENCY_KEY in Headers(scope=scope) and possible_replays.take():
+            if (
+                pass_replays
+                and IDEMPOTENCY_KEY in Headers(scope=scope)
+                and possible_replays.take(error)
+            ):
                 return None
 
             get_admission_controller(app).count_refusal()

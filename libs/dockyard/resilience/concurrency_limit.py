@@ -95,6 +95,8 @@ class AdaptiveConcurrencyLimit:
 
     Attributes:
         latency_seconds: The mean latency of the last round, or 0 before the first.
+        max_throughput: The most work per second to expect, judging by the last round that took all slots, or that
+            let a lowered limit recover.
     """
 
     def __init__(
@@ -109,6 +111,7 @@ class AdaptiveConcurrencyLimit:
         self._slots: dict[Hashable, _Slot] = {}
         self._round = _SampleRound()
         self.latency_seconds = 0.0
+        self.max_throughput = math.inf
         self._is_shedding = False
         self._rounds_since_probe = 0
 
@@ -158,8 +161,7 @@ class AdaptiveConcurrencyLimit:
         self._round.samples.append(_Measurement(slot.concurrency, seconds))
 
         if len(self._round.samples) >= self._round.size:
-            self._limit = self._clamp(self._choose_limit())
-            self._round = _SampleRound()
+            self._end_round()
 
     def begin_shedding(self) -> None:
         """Undo the last growth, because the queued work is already late and refusals will take CPU time."""
@@ -184,6 +186,15 @@ class AdaptiveConcurrencyLimit:
         acceptable_seconds = TARGET_SHARE * self._max_latency_seconds
         below_timeout_seconds = min(acceptable_seconds, self._timeout_seconds / 2)
         return max(below_timeout_seconds, NO_LOAD_TOLERANCE * self._no_load_seconds)
+
+    def _end_round(self) -> None:
+        old_limit = self._limit
+        self._limit = self._clamp(self._choose_limit())
+
+        if self._round.has_reached_limit or self._limit > old_limit:
+            # New slots may add to the throughput, and fewer slots may only shorten the latency.
+            self.max_throughput = max(old_limit, self._limit) / self.latency_seconds
+        self._round = _SampleRound()
 
     def _choose_limit(self) -> float:
         """Return the limit that follows a complete round."""

@@ -71,7 +71,7 @@ async def acquire_slot(order_id: str, is_replay: Callable[[], Awaitable[object]]
     Args:
         order_id: The holder of the slot.
         is_replay: Returns a true value if the request repeats a stored order. Such a retry adds no work, and passes.
-            Under overload, only 20 refused requests a second are looked up.
+            Only 20 refused requests a second are looked up, and 5 while the shop sheds load.
 
     Raises:
         OverloadedError: If a check refuses the order. The client gets the 429.

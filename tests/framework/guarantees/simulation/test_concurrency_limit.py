@@ -138,3 +138,16 @@ def test_a_burst_that_can_finish_in_time_is_served_after_idling(
         return await asyncio.gather(*(service.request() for _ in range(size)))
 
     assert sum(run_in_virtual_time(send_burst())) == size
+
+
+def test_a_burst_is_served_after_a_slow_dependency_has_recovered() -> None:
+    shape = Shape(8, 80, lambda s: 4 if s.now < 60 else 0.1)
+
+    async def send_burst() -> int:
+        service = SimulatedService(shape)
+        await service.measure_goodput((0.1, 50))
+        await work_for(30)
+        await service.measure_goodput((0.01, 60))
+        return sum(await asyncio.gather(*(service.request() for _ in range(200))))
+
+    assert run_in_virtual_time(send_burst()) == 200

@@ -175,3 +175,54 @@ async def test_backpressure_rejection_skips_the_queue_and_ends_with_the_lag() ->
         service.lags["outbox"] = 0.0
         await service.arrive("b")
         assert (service.rejected, service.admitted) == (["a"], ["b"])
+
+
+async def run_full_round(service: AdmissionControllerHarness, seconds: float) -> None:
+    await service.fill()
+    service.clock.advance(seconds)
+    for key in range(INITIAL_LIMIT):
+        service.controller.release(key)
+
+
+async def test_the_queue_takes_only_the_work_that_can_start_in_time() -> None:
+    async with AdmissionControllerHarness() as service:
+        # This is the target latency, so 32 slots let 40 requests start within the queue's timeout.
+        service.controller = AdmissionController(
+            "orders", max_latency_seconds=1000, clock=service.clock
+        )
+        await run_full_round(service, 800)
+
+        await service.arrive(*keys("flood", 200))
+        assert len(service.admitted) == INITIAL_LIMIT
+        assert 200 - len(service.rejected) - INITIAL_LIMIT in {40, 41}
+
+
+async def test_an_overload_outlasts_one_latency_without_a_refusal() -> None:
+    async with AdmissionControllerHarness() as service:
+        await run_full_round(service, 3)
+        await service.arrive(*keys("flood", 200))
+
+        service.clock.advance(4)
+        assert service.controller.is_overloaded
+        service.clock.advance(3)
+        assert not service.controller.is_overloaded
+
+
+@pytest.mark.parametrize(("lag_seconds", "expected"), [(0, 25), (5, 100)])
+async def test_load_shedding_looks_up_fewer_replays_than_backpressure(
+    lag_seconds: float, expected: int
+) -> None:
+    look_ups = []
+
+    async def is_replay() -> None:
+        look_ups.append(None)
+
+    async with AdmissionControllerHarness() as service:
+        await service.arrive(*keys("flood", 200))
+        service.lags["outbox"] = lag_seconds
+
+        for key in keys("retry", 200):
+            with pytest.raises(OverloadedError):
+                await service.controller.acquire(key, is_replay)
+
+    assert len(look_ups) == expected
