@@ -10,6 +10,8 @@ FRAMEWORK_OBJECT = re.compile(r"\b(FROM|INTO|UPDATE|JOIN|SELECT)\s+dockyard\.")
 GENERATED_START = re.compile(r"(SELECT|INSERT|UPDATE|DELETE) ")
 # SQLAlchemy puts no space between a function and its arguments, and one after a keyword.
 GENERATED_CALL = re.compile(r'[\w"]\(')
+# An alias with its columns, as in an insert of several rows, or a type with its precision.
+NOT_A_CALL = re.compile(r"( AS |::)\w+\(")
 WRITE = re.compile(
     r"(?i)(^|[;()])\s*(INSERT|UPDATE|DELETE|MERGE|TRUNCATE|COPY|CALL|DO|NOTIFY|CREATE|ALTER|DROP)\s"
 )
@@ -30,7 +32,8 @@ def is_framework_statement(sql: str) -> bool:
 @lru_cache(maxsize=512)
 def only_uses_rows(sql: str) -> bool:
     """Return whether a statement of a query or a flush only reads or writes rows, and calls no function."""
-    return GENERATED_START.match(sql) is not None and GENERATED_CALL.search(sql) is None
+    has_call = GENERATED_CALL.search(NOT_A_CALL.sub(" (", sql)) is not None
+    return GENERATED_START.match(sql) is not None and not has_call
 
 
 @lru_cache(maxsize=2048)
