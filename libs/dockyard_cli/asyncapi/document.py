@@ -1,23 +1,19 @@
 """The generation of an AsyncAPI 3 document from the topics that a system's services declare."""
 
-import multiprocessing
-import os
-import sys
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ProcessPoolExecutor
-from contextlib import redirect_stdout
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 
-from google.protobuf.message import Message
+lazy from google.protobuf.message import Message
 
-from dockyard import Service, Topic
-from dockyard.messaging.redis_streams import STREAM_PREFIX
-from dockyard.messaging.topics import PARTITIONS
-from dockyard_cli.asyncapi.schemas import Schema, describe_payload, to_key
+from dockyard_cli.local.inspection import InspectionResult, inspect_services
 from dockyard_cli.system import System, SystemFileError
 from dockyard_cli.topic_members import describe_unknown_members
+lazy from dockyard import Service, Topic
+lazy from dockyard.messaging.redis_streams import STREAM_PREFIX
+lazy from dockyard.messaging.topics import PARTITIONS
+lazy from dockyard_cli.asyncapi.schemas import Schema, describe_payload, to_key
+lazy from dockyard_cli.local.inspector import import_or_exit
 
 ENVELOPE = {
     "specversion": "The version of CloudEvents: 1.0.",
@@ -58,11 +54,9 @@ def describe_system(system: System) -> dict[str, Any]:
         SystemFileError: If a package declares no service, two services disagree about a topic, or a topic has a
             publisher or subscriber that is not a service of the system.
     """
-    workers = min(len(system.services) or 1, os.cpu_count() or 1)
-    context = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(workers, context, max_tasks_per_child=1) as processes:
-        parts = processes.map(partial(_import_and_describe, system), system.services)
-        document = build_document(system.name, parts)
+    problem = "the events of {service} cannot be described"
+    parts = inspect_services(system, __name__, InspectionResult[ServiceEvents], {}, problem)
+    document = build_document(system.name, parts.values())
 
     for topic, channel in document["channels"].items():
         _refuse_unknown_members(system, topic, channel)
@@ -80,9 +74,9 @@ def _refuse_unknown_members(system: System, topic: str, channel: dict[str, Any])
         raise SystemFileError(f"topic {topic}: {problem}; {remedy}")
 
 
-def _import_and_describe(system: System, name: str) -> ServiceEvents:
-    with redirect_stdout(sys.stderr):
-        return describe_service(system.import_service(name))
+def inspect(system: System, name: str, _argument: str) -> ServiceEvents:
+    """Describe a service, in its own process of `inspect_services`."""
+    return describe_service(import_or_exit(system, name))
 
 
 def describe_service(service: Service[Any]) -> ServiceEvents:
