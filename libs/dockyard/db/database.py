@@ -5,7 +5,7 @@ See docs/operate/postgresql.md.
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -251,7 +251,8 @@ class Database:
         """
         self.check_event_loop()
         with translate_errors(self.name):
-            async with self.engine.connect() as pooled:
+            # The connection's own `async with` would start a task to close it, although that sends nothing here.
+            async with aclosing(await self.engine.connect()) as pooled:
                 info = pooled.info
                 info["needs_clean_up"] = False  # `Connection` knows better.
                 connection = Connection(
