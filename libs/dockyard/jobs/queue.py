@@ -181,6 +181,14 @@ RECORD_FAILURES = text(
     *boolean_arrays("counts", "parks"),
     *double_arrays("delays"),
 )
+# An attempt that has outlasted its lease was counted as a crash by the next claim. Its end shows that it was none, so
+# only the current attempt stays open. Otherwise slow replicas would take a job from each other until it is parked.
+CLEAR_SUSPICION = text(
+    """
+    UPDATE dockyard.jobs SET open_attempts = 1 WHERE id = ANY(ARRAY(
+           SELECT id FROM dockyard.jobs WHERE id = ANY(:ids) AND coalesce(open_attempts, 0) > 1 FOR UPDATE SKIP LOCKED))
+    """
+).bindparams(*bigint_arrays("ids"))
 # Ends attempts without counting them. A job of one of the given kinds also gets its place in the queue back.
 RELEASE = text(
     f"""
@@ -302,6 +310,8 @@ class JobQueue:
         self._kinds: dict[str, _KindState] = {}
         self._running: dict[int, Job] = {}
         self._failed: list[_FailedJob] = []
+        # The ids of the jobs whose attempt has ended after another one had begun.
+        self._superseded: list[int] = []
         self._wakeup = asyncio.Event()
         self._upkeep_at = -math.inf
         self._suspects = context.get(Suspects)
@@ -441,10 +451,11 @@ class JobQueue:
         state = self._kinds[job.kind]
         cause = None
         try:
-            with suppress(JobSupersededError):
-                async with self._suspects.turn("the job", job.level):
-                    again_seconds = await state.kind.run(job)
-                    self._note_success(state, job, again_seconds)
+            async with self._suspects.turn("the job", job.level):
+                again_seconds = await state.kind.run(job)
+                self._note_success(state, job, again_seconds)
+        except JobSupersededError:
+            self._superseded.append(job.id)
         except Exception as error:  # noqa: BLE001  # Any error of a handler is stored with its job.
             cause = self._note_failure(state, job, error)
 
@@ -495,12 +506,17 @@ class JobQueue:
             if done := state.done[:]:
                 with suppress(LockTimeoutError):  # A locked key must not delay the other kinds.
                     async with self._context.short_lock_database.transaction() as connection:
-                        await table.finish_jobs(connection, done)
+                        if not await table.finish_jobs(connection, done):
+                            self._superseded += [job.id for job in done]
                     del state.done[: len(done)]
 
         if failed := self._failed[:]:
             await self._record_failures(failed)
             del self._failed[: len(failed)]
+
+        if ids := self._superseded[:]:
+            await self._context.database.execute_write(CLEAR_SUSPICION, {"ids": ids})
+            del self._superseded[: len(ids)]
 
     async def _record_failures(self, failed: Sequence[_FailedJob]) -> None:
         values = {
@@ -512,6 +528,7 @@ class JobQueue:
         }
         rows = await self._context.database.execute_write(RECORD_FAILURES, values)
         recorded = set(rows.column())
+        self._superseded += [item.job.id for item in failed if item.job.id not in recorded]
 
         for item in failed:
             if item.decision.parks and item.job.id in recorded:

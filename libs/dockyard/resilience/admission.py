@@ -51,7 +51,7 @@ TIMEOUT_CODES = frozenset(
 )
 # How many refused requests a process examines for being replays. The look-ups must not add much to an overload.
 REPLAY_CHECKS = RateLimitPolicy("replay checks", quota=100, window_seconds=5)
-# While load is shed, a look-up takes CPU time from the admitted work, and costs about half as much as that work.
+# While load is shed, a look-up takes CPU time from the admitted work.
 SHEDDING_REPLAY_CHECKS = RateLimitPolicy("replay checks", quota=25, window_seconds=5)
 
 # Returns a true value if the result of the current request is already stored under its idempotency key.
