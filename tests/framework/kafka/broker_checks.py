@@ -12,7 +12,7 @@ import subprocess
 import sys
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
 from functools import partial
 from itertools import accumulate
 from pathlib import Path
@@ -35,9 +35,11 @@ from dockyard_cli.system import HOST
 from tests.framework.kafka import write_bad_header
 from tests.framework.kafka.broker import JARS, PASSWORD, USER, Broker
 from tests.framework.kafka.relay import CREATE_EFFECTS, READINGS, Reading, create_relay
+from tests.repository.architecture.source_files import ROOT
 from tests.support.forked_service import ForkedService, is_ready
 from tests.support.platform_client import STOCK, open_shop
 from tests.support.platform_factory import PlatformFactory
+from tests.support.previous_release import extract_release
 from tests.support.running_service import RunningService, rows, run_service
 from tests.support.server_processes import NAMESPACE
 from tests.support.temp_databases import DatabaseFactory
@@ -176,6 +178,12 @@ async def wait_for_dead_letter(relay: RunningService) -> dict[str, Any]:
 
 
 def create_replica(broker: Broker, database: str, redis_url: str, log: Path) -> ForkedService:
+    environ = replica_environ(broker, database, redis_url)
+    url = f"http://{HOST}:{environ['DOCKYARD_RELAY_HTTP_PORT']}"
+    return ForkedService("tests.framework.kafka", environ, url, log)
+
+
+def replica_environ(broker: Broker, database: str, redis_url: str) -> dict[str, str]:
     port, admin_port = (broker.ports.reserve_or_pick(0) for _ in range(2))
     settings: dict[str, Any] = {
         "database_url": database,
@@ -188,9 +196,7 @@ def create_replica(broker: Broker, database: str, redis_url: str, log: Path) -> 
         "auth_development_key": ISSUER.public_key,
     }
     environ = {f"DOCKYARD_RELAY_{name.upper()}": str(value) for name, value in settings.items()}
-    return ForkedService(
-        "tests.framework.kafka", environ | kafka_environ(broker), f"http://{HOST}:{port}", log
-    )
+    return environ | kafka_environ(broker)
 
 
 def kafka_environ(broker: Broker) -> dict[str, str]:
@@ -253,6 +259,61 @@ async def test_every_message_crosses_the_bridge_through_kills_rebalances_and_a_r
         assert numbers == sorted(numbers)
     assert await rows(database, "SELECT error FROM dockyard.jobs WHERE parked") == []
     check_exported(records, 5000, frozen_before=3000)
+
+
+async def test_an_import_keeps_each_key_in_order_beside_a_replica_of_0_1_0(
+    broker: Broker, database: str, clean_redis: str, tmp_path: Path
+) -> None:
+    async def write(first: int) -> None:
+        """Write the next 500 records, and return when they are being imported."""
+        await produce(broker, "rollout.in", range(first, first + 500))
+        await wait_for_effects(database, first + 50)
+
+    extract_release(tmp_path, "libs/dockyard")
+    (tmp_path / "rollout.py").write_text(
+        "import dockyard\n"
+        "from tests.framework.kafka.relay import create_relay\n"
+        "print(dockyard.__file__, flush=True)\n"
+        "service = create_relay('rollout')\n"
+    )
+
+    def start(sources: Path) -> subprocess.Popen[bytes]:
+        path = os.pathsep.join(map(str, (sources / "libs", tmp_path, ROOT)))
+        environ = os.environ | replica_environ(broker, database, clean_redis) | {"PYTHONPATH": path}
+        with (tmp_path / "replicas.log").open("ab") as log:
+            command = [sys.executable, "-m", "dockyard", "rollout"]
+            replica = subprocess.Popen(command, env=environ, stdout=log, stderr=log)
+
+        stack.callback(replica.wait)
+        stack.callback(replica.kill)
+        eventually(partial(check_ready, environ["DOCKYARD_RELAY_HTTP_PORT"]))
+        return replica
+
+    def check_ready(port: str) -> None:
+        assert is_ready(f"http://{HOST}:{port}"), (tmp_path / "replicas.log").read_text()
+
+    await create_topics(broker, "rollout.in", "rollout.out")
+    with ExitStack() as stack:
+        old = start(tmp_path)
+        await write(0)
+        new = start(ROOT)
+        await write(500)
+        await write(1000)
+
+        # The old replica must handle the records that the new one has queued, before later ones of their keys.
+        new.kill()
+        await write(1500)
+        start(ROOT)
+        await write(2000)
+        old.kill()
+        assert await wait_for_effects(database, 2500) == list(range(2500))
+
+    log = (tmp_path / "replicas.log").read_text()
+    assert f"{tmp_path}/libs/dockyard/" in log and f"{ROOT}/libs/dockyard/" in log
+    for (numbers,) in await rows(
+        database, "SELECT array_agg(number ORDER BY position) FROM effects GROUP BY key"
+    ):
+        assert numbers == sorted(numbers)
 
 
 def check_exported(records: Sequence[Any], count: int, frozen_before: int) -> None:
