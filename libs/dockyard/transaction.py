@@ -138,12 +138,12 @@ class Transaction:
                 when nothing waits for the event.
 
         Raises:
-            ValueError: If the topic or the event type is not declared, or the key is empty. A block, and a command
-                that was called with `key=None`, have no `id`, and must pass a key.
+            ValueError: If the topic or the event type is not declared, the topic has a history, or the key is empty. A
+                block, and a command that was called with `key=None`, have no `id`, and must pass a key.
             TypeError: If a field that is marked as `Personal` has a value, but no subject.
             InvalidRequestError: If the encoded event is over 256 KiB, or the key is over 1,024 bytes.
         """
-        topic.refuse_if_choreographed()
+        topic.refuse_direct_publish()
 
         is_unkeyed = key is None and self._is_anonymous
         key = self.id if key is None else key

@@ -169,13 +169,13 @@ def with_admin_scheme(url: str) -> str:
 def complete_peer_secrets(
     system: System, existing: Mapping[str, Mapping[str, str]], extra_callers: Sequence[str] = ()
 ) -> dict[str, dict[str, str]]:
-    """Return the setting `peer_secrets` of each service, with a secret for every pair of gRPC peers.
+    """Return the setting `peer_secrets` of each service, with a secret for every pair that talks over gRPC.
 
     Existing entries are kept. If only one service of a pair has an entry, the other gets a copy. Each of
     `extra_callers` gets a secret with every service.
     """
     result = {name: dict(existing.get(name, {})) for name in (*system.services, *extra_callers)}
-    calls = {name: service.peers for name, service in system.services.items()}
+    calls = {name: (*service.peers, *service.follows) for name, service in system.services.items()}
     calls |= dict.fromkeys(extra_callers, tuple(system.services))
 
     for name, peers in calls.items():

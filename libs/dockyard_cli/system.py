@@ -61,6 +61,7 @@ LIST_KEYS: Mapping[str, Callable[[str], str]] = {
     "sources": str,
     "peers": str.lower,
     "http_peers": str.lower,
+    "follows": str.lower,
     "public_hosts": str.lower,
     "extras": str.lower,
 }
@@ -108,6 +109,7 @@ class ServiceSpec:
         uses_redis: True if the service needs Redis.
         peers: The services that it calls over gRPC.
         http_peers: The services that it calls over HTTP.
+        follows: The services whose topics' histories it projects.
         external_peers: The addresses of its peers outside the system, by name.
         environ: Default values of environment variables, including those of settings.
         deploy: Its options for the generated deployment files.
@@ -127,6 +129,12 @@ class ServiceSpec:
     environ: Mapping[str, str] = field(default_factory=dict)
     deploy: ServiceDeployOptions = field(default_factory=ServiceDeployOptions)
     is_embedded: bool = False
+    follows: tuple[str, ...] = ()
+
+    @property
+    def callees(self) -> tuple[str, ...]:
+        """The services of the system that it calls in any way."""
+        return tuple(dict.fromkeys((*self.peers, *self.http_peers, *self.follows)))
 
     @property
     def host_name(self) -> str:
@@ -226,6 +234,8 @@ class System:
       other's address in `settings.peers`, because a participant asks its coordinator about expired holds. Listing a
       peer also permits this service to send it commands, which the peer refuses otherwise.
     - `http_peers`: The services that this one calls over HTTP. It gets their base URLs.
+    - `follows`: The services whose topics' histories this one projects. It gets their addresses and a credential, with
+      which it may only read the histories that list it in `readers`.
     - `external_peers`: Addresses outside the system, such as `{visas = "https://visas.example"}`. A gRPC server has
       `grpcs://` or `grpc://`. A topic or a choreography cannot name them: exchange events with them through Kafka or
       webhooks.
@@ -341,7 +351,7 @@ class System:
         remaining = dict(self.services)
         while remaining:
             callers = (service for service in remaining.values() if not service.deploy.simulates)
-            called = {peer for service in callers for peer in (*service.peers, *service.http_peers)}
+            called = {peer for service in callers for peer in service.callees}
             group = [name for name in remaining if name not in called] or [*remaining]
             yield group
             remaining = {name: service for name, service in remaining.items() if name not in group}
@@ -475,6 +485,7 @@ def default_name(directory: Path) -> str:
 class _ServiceTable(msgspec.Struct):
     peers: tuple[str, ...] = ()
     http_peers: tuple[str, ...] = ()
+    follows: tuple[str, ...] = ()
     external_peers: dict[str, str] = {}
     package: str = ""
     embedded: bool = False
@@ -612,6 +623,7 @@ def _parse_service(name: str, table: _ServiceTable, port: int) -> ServiceSpec:
         uses_redis=table.redis,
         peers=table.peers,
         http_peers=table.http_peers,
+        follows=table.follows,
         external_peers=table.external_peers,
         deploy=_convert(table.deploy, ServiceDeployOptions, f"[services.{name}.deploy]: "),
         is_embedded=table.embedded,
@@ -636,6 +648,16 @@ def _check_name(name: str, where: str) -> None:
 
 def _check_peers(system: System, service: ServiceSpec) -> None:
     where = f"[services.{service.name}]"
+    for publisher in service.follows:
+        if publisher == service.name or publisher not in system.services:
+            raise ValueError(
+                f"{where}: `follows` takes other services of this system, not {publisher!r}"
+            )
+        if not system.services[publisher].grpc_port:
+            raise ValueError(
+                f"{where}: {publisher!r} needs gRPC to serve its history: remove its `grpc = false`"
+            )
+
     for peer in (*service.peers, *service.http_peers):
         if peer not in system.services:
             raise ValueError(

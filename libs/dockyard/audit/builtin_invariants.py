@@ -109,15 +109,17 @@ SELECT_DUE_TIMERS = text(
 SELECT_PUBLISHED = text("SELECT stream, consumed_up_to, last_number FROM dockyard.outbox_streams")
 SELECT_CONSUMED = text("SELECT stream, number FROM dockyard.inbox")
 # A projection has stopped if a failed event lies after its checkpoint.
-COUNT_LAGGING_PROJECTIONS = text(
+SELECT_RUNNING_PROJECTIONS = text(
     """
-    SELECT count(*) FROM dockyard.projections WHERE sequence < (SELECT max(sequence) FROM dockyard.events)
-       AND NOT EXISTS (SELECT FROM dockyard.quarantined_streams WHERE projection = name AND from_position > sequence)
+    SELECT sequence, publisher FROM dockyard.projections
+     WHERE NOT EXISTS (SELECT FROM dockyard.quarantined_streams WHERE projection = name AND from_position > sequence)
     """
 )
+SELECT_NEWEST_EVENT = text("SELECT coalesce(max(sequence), 0) FROM dockyard.events")
 SELECT_UNAPPLIED_EVENTS = text(
     """
-    SELECT projection, failed.stream_id, reason, type, from_position, from_position > projections.sequence AS is_stopped
+    SELECT projection, failed.stream_id, reason, coalesce(event_type, type) AS type, from_position,
+           from_position > projections.sequence AS is_stopped
       FROM dockyard.quarantined_streams AS failed LEFT JOIN dockyard.projections ON name = projection
       LEFT JOIN dockyard.events ON events.sequence = from_position
     """
@@ -276,13 +278,19 @@ async def timers_fire(db: Databases) -> AsyncIterator[Finding]:
 @invariant
 async def projections_are_current(db: Databases) -> AsyncIterator[Finding]:
     """Wait until every projection has reached the newest event, and warn about the events that one cannot apply."""
+    newest = {service: await session.scalar(SELECT_NEWEST_EVENT) for service, session in db.items()}
+
     for service, session in db.items():
-        lagging = await session.scalar(COUNT_LAGGING_PROJECTIONS)
-        yield InFlight(f"lagging projections in {service}", lagging)
+        for position, publisher in await session.execute(SELECT_RUNNING_PROJECTIONS):
+            # A reader that is ahead of its publisher has yet to notice a restore.
+            target = newest.get(publisher or service, position)
+            is_lagging = position != target if publisher else position < target
+            yield InFlight(f"lagging projections in {service}", int(is_lagging))
 
         for row in await session.execute(SELECT_UNAPPLIED_EVENTS):
             if row.is_stopped:
-                message = f"{row.projection} has stopped at {row.type}, position {row.from_position}: {row.reason}"
+                place = f" at {row.type}, position {row.from_position}" if row.type else ""
+                message = f"{row.projection} has stopped{place}: {row.reason}"
                 yield AuditWarning("stopped-projection", (row.stream_id,), f"{service}: {message}")
             else:
                 message = f"not applied to {row.projection}: {row.reason}"

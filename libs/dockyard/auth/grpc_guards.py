@@ -56,11 +56,12 @@ async def authorise_service(
 
     for name in names:
         is_caller = name.lower() in map(str.lower, settings.callers)
-        if (rule.callers and is_caller) or (rule.peers and name in settings.peers):
+        is_peer = name in settings.peers
+        if (rule.callers and is_caller) or (rule.peers and is_peer) or name.lower() in rule.readers:
             return Caller(name, is_service=True)
-    raise PermissionDeniedError(
-        f"this service may not call {method}: check `peers` in dockyard.toml"
-    )
+
+    place = "the topic's `readers`" if rule.readers else "`peers` in dockyard.toml"
+    raise PermissionDeniedError(f"this service may not call {method}: check {place}")
 
 
 def peer_metadata(settings: ServiceSettings, peer: str) -> tuple[tuple[str, str], ...]:

@@ -1,6 +1,6 @@
 """The decorators with which a gRPC method declares an access rule."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -20,12 +20,14 @@ class AccessRule:
         user_scopes: Users with all of these scopes, or None for no user.
         callers: The services in the setting `CALLERS`, on the internal port.
         peers: The services in the setting `PEERS`, on the internal port.
+        readers: The services with these names, on the internal port.
     """
 
     anyone: bool = False
     user_scopes: tuple[str, ...] | None = None
     callers: bool = False
     peers: bool = False
+    readers: frozenset[str] = frozenset()
 
     @property
     def allows_clients(self) -> bool:
@@ -35,7 +37,7 @@ class AccessRule:
     @property
     def allows_services(self) -> bool:
         """Whether the method is served on the internal port."""
-        return self.callers or self.peers
+        return self.callers or self.peers or bool(self.readers)
 
 
 def allow_users[F: Callable[..., Any]](*scopes: str) -> Callable[[F], F]:
@@ -65,6 +67,11 @@ def allow_services[F: Callable[..., Any]](method: F) -> F:
 def allow_peers[F: Callable[..., Any]](method: F) -> F:
     """Allow the services whose address this one has, such as a coordinator's participants, to call a gRPC method."""
     return _extend_rule(method, peers=True)
+
+
+def allow_readers[F: Callable[..., Any]](names: Collection[str]) -> Callable[[F], F]:
+    """Allow the readers of a history to call a gRPC method. They are in neither `CALLERS` nor `PEERS`."""
+    return lambda method: _extend_rule(method, readers=frozenset(names))
 
 
 def read_rules(service_name: str, servicer: object) -> Mapping[str, AccessRule]:

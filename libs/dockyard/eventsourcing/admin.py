@@ -13,7 +13,7 @@ from dockyard.db.connection import Connection
 from dockyard.errors import NotFoundError
 from dockyard.eventsourcing.failed_events import find_first_failure
 from dockyard.eventsourcing.projection import MAX_NAME_LENGTH, NAME_PATTERN, Projection
-from dockyard.eventsourcing.rebuild import SELECT_LIVE_PROGRESS
+from dockyard.eventsourcing.rebuild import read_progress
 from dockyard.http.idempotency_header import idempotency_key
 from dockyard.http.json_bodies import ResponseBody, StrictJsonRoute
 from dockyard.request.metadata import callers_key
@@ -24,7 +24,9 @@ log = get_logger(__name__)
 
 class _ProgressOut(ResponseBody):
     position: int = Field(description="The event store position that the read model has reached.")
-    newest: int = Field(description="The last position in the event store.")
+    newest: int = Field(
+        description="The last position in the event store, or in that of the publisher."
+    )
     quarantined_streams: int = Field(
         description="The number of aggregates whose events could not be applied. They are retried later."
     )
@@ -34,7 +36,7 @@ class UnappliedEventOut(ResponseBody):
     """An event that a projection cannot apply. It is retried until it succeeds."""
 
     position: int = Field(description="The event's position in the event store.")
-    type: str
+    type: str = Field(description="Empty if the publisher cannot deliver the event.")
     aggregate_id: str
     error: str = Field(description="The error of the latest attempt.")
     attempts: int
@@ -44,6 +46,9 @@ class ProjectionOut(_ProgressOut):
     """A projection and the progress of its read model."""
 
     name: str
+    publisher: str | None = Field(
+        description="The other service whose history the projection follows, if any."
+    )
     stopped_at: UnappliedEventOut | None = Field(
         description="The event at which the projection has stopped, if any."
     )
@@ -85,10 +90,6 @@ class ProjectionAdmin:
                 )
 
         self._projections[projection.name] = projection
-
-    def get(self, name: str) -> Projection:
-        """Return a registered projection. Raises `KeyError` if there is none with this name."""
-        return self._projections[name]
 
     def create_router(self) -> APIRouter:
         """Create the admin routes under `/v1/projections`."""
@@ -143,8 +144,7 @@ class ProjectionAdmin:
 
 
 async def _describe(connection: Connection, projection: Projection) -> ProjectionOut:
-    rows = await connection.execute(SELECT_LIVE_PROGRESS, {"view": projection.name})
-    position, newest, count = rows.one()
+    position, newest, count = await read_progress(connection, projection.name, projection.source)
 
     stopped_at = None
     if not projection.quarantine:
@@ -154,6 +154,7 @@ async def _describe(connection: Connection, projection: Projection) -> Projectio
 
     return ProjectionOut(
         name=projection.name,
+        publisher=projection.source.publisher or None,
         position=position,
         newest=newest,
         quarantined_streams=count,

@@ -7,13 +7,16 @@ because only those of a saga coordinator hold leases:
 2.  A replica with other aggregates sees the request at its projector's next poll, and withdraws it.
 3.  So a request becomes due only when one release is left. Its replicas run the ordinary rebuild, under one key.
 
+For another service's history, the version of its mapping stands for the aggregates. A replica then requests and runs a
+rebuild only while its source `is_steady`.
+
 A rebuild that comes too early only wastes work: an old replica's next batch makes the read model outdated again.
 See docs/how-to/releases.md.
 """
 
 import asyncio
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 
@@ -26,7 +29,13 @@ from dockyard.errors import ConflictError, InDoubtError, LockTimeoutError, Unava
 from dockyard.eventsourcing.checkpoint import CheckpointState
 from dockyard.eventsourcing.projection_updater import work_prefix
 from dockyard.eventsourcing.projector import IDLE_POLL_INTERVAL_SECONDS
-from dockyard.eventsourcing.rebuild import REBUILD_RUNNING, SCHEMA_PREFIX, ProjectionRebuilder
+from dockyard.eventsourcing.rebuild import (
+    HISTORY_INCOMPLETE,
+    REBUILD_RUNNING,
+    SCHEMA_PREFIX,
+    ProjectionRebuilder,
+)
+from dockyard.eventsourcing.sources import EventSource
 from dockyard.jobs.suspects import Suspects
 from dockyard.process.background_tasks import retry_forever
 from dockyard.telemetry import metrics
@@ -46,8 +55,8 @@ _KEY_SQL = "extract(epoch FROM rebuild_at)::text"
 _DELAY = bindparam("delay_seconds", type_=Double)
 SELECT_REQUEST = text(
     f"""
-    SELECT sequence, aggregates, rebuild_for, rebuild_at <= now() AS is_due, {_KEY_SQL} AS key, has_rebuild_failed,
-           to_regnamespace(:schema) IS NOT NULL AS has_copies
+    SELECT sequence, digest, aggregates, rebuild_for, rebuild_at <= now() AS is_due, {_KEY_SQL} AS key,
+           has_rebuild_failed, to_regnamespace(:schema) IS NOT NULL AS has_copies
       FROM dockyard.projections WHERE name = :name
     """  # noqa: S608  (a constant)
 )
@@ -99,7 +108,7 @@ class AutomaticRebuild:
     Args:
         context: The running service.
         name: The projection's name.
-        aggregates: The stored names of the aggregates that this release declares for it.
+        source: The live projector's source, which has the aggregates that this release declares.
         create_rebuilder: Returns a rebuilder for the projection.
         needs_review: The projector sets it when the checkpoint is outdated, or has a request.
     """
@@ -108,13 +117,13 @@ class AutomaticRebuild:
         self,
         context: FrameworkContext,
         name: str,
-        aggregates: Collection[str],
+        source: EventSource,
         create_rebuilder: Callable[[], ProjectionRebuilder],
         needs_review: asyncio.Event,
     ) -> None:
         self._context = context
         self._name = name
-        self._aggregates = sorted(aggregates)
+        self._source = source
         self._create_rebuilder = create_rebuilder
         self._needs_review = needs_review
 
@@ -156,23 +165,25 @@ class AutomaticRebuild:
             rows = await connection.execute(SELECT_REQUEST, values)
 
         row = rows.one_or_none()
-        if row is None:
+        aggregates = sorted(self._source.stream_types)
+        if row is None or not aggregates:
             return False
 
-        state = CheckpointState.from_row(row.sequence, row.aggregates, row.rebuild_for)
-        is_outdated = state.is_outdated(self._aggregates)
-        is_own_request = is_outdated and row.rebuild_for == self._aggregates
+        state = CheckpointState.from_row(row.sequence, row.digest, row.aggregates, row.rebuild_for)
+        is_outdated = state.is_outdated(aggregates)
+        is_own_request = is_outdated and row.rebuild_for == aggregates
         self._failed_key = row.key if is_own_request and row.has_rebuild_failed else None
         self._alert.set(self._failed_key is not None)
 
         is_due = is_own_request and row.is_due
-        if is_due and self._context.membership.is_leader(self._name) and not self._has_handed_over:
+        may_rebuild = self._source.is_steady and not self._has_handed_over
+        if is_due and may_rebuild and self._context.membership.is_leader(self._name):
             await self._continue_rebuild(row.key)
             return True
 
         self._attempt = None
         if not is_own_request:
-            await self._replace_request(row, is_outdated=is_outdated)
+            await self._replace_request(row, aggregates, is_outdated=is_outdated)
         if row.has_copies and not is_due:
             await self._create_rebuilder().discard_automatic()
 
@@ -181,13 +192,13 @@ class AutomaticRebuild:
             await self._context.clock.sleep(REVIEW_INTERVAL_SECONDS)
         return is_pending
 
-    async def _replace_request(self, row: Row, *, is_outdated: bool) -> None:
+    async def _replace_request(self, row: Row, aggregates: list[str], *, is_outdated: bool) -> None:
         """Withdraw a request that this release does not share. If there is none, make the one that it needs."""
         database = self._context.database
         if row.rebuild_for is not None:
             await database.execute_write(WITHDRAW_REQUEST, {"name": self._name, "key": row.key})
-        elif is_outdated:
-            request = {"aggregates": self._aggregates, "delay_seconds": REQUEST_DELAY_SECONDS}
+        elif is_outdated and self._source.is_steady:
+            request = {"aggregates": aggregates, "delay_seconds": REQUEST_DELAY_SECONDS}
             await database.execute_write(MAKE_REQUEST, {"name": self._name, **request})
 
     async def _continue_rebuild(self, key: str) -> None:
@@ -210,7 +221,9 @@ class AutomaticRebuild:
             attempt.advanced_at = clock.monotonic()
             await clock.sleep(REVIEW_INTERVAL_SECONDS)
         elif isinstance(cause, ConflictError):
-            await self._give_up(key, cause, retry_delay_seconds=None)
+            # Only a release of this service ends a refusal, unless it is the publisher that needs a fix.
+            delay_seconds = RETRY_DELAY_SECONDS if cause.code == HISTORY_INCOMPLETE else None
+            await self._give_up(key, cause, delay_seconds)
         elif clock.monotonic() - attempt.advanced_at > MAX_STALL_SECONDS:
             await self._give_up(key, cause, retry_delay_seconds=RETRY_DELAY_SECONDS)
         else:

@@ -10,18 +10,20 @@ the checkpoint also records the aggregates that all of its writers have handled.
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
-from typing import Self
+from typing import Any, Self
 
 from sqlalchemy import TextClause, text
 
 from dockyard.db.connection import Connection
+from dockyard.db.database import Database
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
-from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
+from dockyard.eventsourcing.sources import EventSource
+from dockyard.eventsourcing.store import EventPage, StoredEvent
 
-# One transaction applies at most this many events.
-MAX_BATCH_SIZE = 500
 # Selects the live checkpoint and quarantine. A rebuild has copies of them under another prefix.
 LIVE_PREFIX = "dockyard."
+# Stands for the failed stream if a publisher no longer has the checkpoint's event. No aggregate has this id.
+DIVERGED_STREAM_ID = ""
 
 # Applies events to the read model in order. It may raise any exception for an event that it cannot apply.
 ProjectionHandler = Callable[[Connection, Sequence[StoredEvent]], Awaitable[None]]
@@ -32,7 +34,7 @@ async def project_next_events(
 ) -> EventPage:
     """Read the events after the checkpoint, move it, and apply them. The caller's transaction does all, or nothing."""
     position = await checkpoint.lock(connection)
-    page = await read_page(connection, position)
+    page = await checkpoint.source.read(connection, checkpoint)
 
     if page.reached > position:
         events = await checkpoint.move_past(connection, page)
@@ -42,57 +44,59 @@ async def project_next_events(
     return page
 
 
-async def read_page(connection: Connection, position: int) -> EventPage:
-    """Read as many events after a position as one transaction applies."""
-    return await PostgresEventStore(connection).read_after(position, MAX_BATCH_SIZE)
-
-
 class ProjectionStoppedError(Exception):
     """An error for a batch that would pass an event at which another replica has stopped the projection."""
 
 
 class Checkpoint:
-    """A projection's position in the event store. `quarantine` describes its failed streams, as of the last `lock`.
+    """A projection's position in its source. `state` and `quarantine` are as of the last `lock` or `load`."""
 
-    `state` is its row, as of the last `lock` or `load`.
-    """
-
-    def __init__(
-        self, name: str, stream_types: Collection[str], prefix: str, *, stops: bool
-    ) -> None:
-        self._name = name
-        self._stream_types = stream_types
-        self._prefix = prefix
+    def __init__(self, name: str, source: EventSource, prefix: str, *, stops: bool) -> None:
+        self.name = name
+        self.source = source
+        self.prefix = prefix
         self._stops = stops
         self.quarantine = QuarantineStats()
         self.state = CheckpointState()
 
     async def lock(self, connection: Connection) -> int:
         """Return the position. Other replicas wait here until the transaction ends."""
-        rows = await connection.execute(with_prefix(LOCK_STATE, self._prefix), {"name": self._name})
-        position, aggregates, rebuild_for, *quarantine = rows.one()
-        self.state = CheckpointState.from_row(position, aggregates, rebuild_for)
-        self.quarantine = QuarantineStats(*quarantine)
+        rows = await connection.execute(with_prefix(LOCK_STATE, self.prefix), {"name": self.name})
+        self._remember(*rows.one())
 
-        if aggregates is None:
+        if self.state.aggregates is None:
             await self.record_writer(connection)
-        return int(position)
+        return self.state.position
 
-    async def load(self, connection: Connection) -> tuple[int, QuarantineStats]:
-        """Read `state` without a lock. Return the last position in the event store, and the failed streams."""
-        statement = with_prefix(SELECT_STATE, self._prefix)
-        rows = await connection.execute(statement, {"name": self._name})
+    async def load(self, connection: Connection) -> int:
+        """Read the checkpoint without a lock. Return the last position in the service's own event store."""
+        rows = await connection.execute(with_prefix(SELECT_STATE, self.prefix), {"name": self.name})
+        newest, *columns = rows.one()
+        self._remember(*columns)
+        return int(newest)
 
-        newest, position, aggregates, rebuild_for, *quarantine = rows.one()
-        self.state = CheckpointState.from_row(position, aggregates, rebuild_for)
-        return newest, QuarantineStats(*quarantine)
+    async def load_or_create(self, database: Database) -> None:
+        """Read the checkpoint without a lock, and create it if it does not exist yet."""
+        values = {"name": self.name}
+        async with database.read() as connection:
+            rows = await connection.execute(with_prefix(STATE_SQL, self.prefix), values)
+
+        if row := rows.one_or_none():
+            self._remember(*row)
+        else:
+            await database.execute_write(with_prefix(INSERT_CHECKPOINT, self.prefix), values)
+
+    def _remember(self, *columns: Any) -> None:
+        position, digest, aggregates, rebuild_for, *quarantine = columns
+        self.state = CheckpointState.from_row(position, digest, aggregates, rebuild_for)
+        self.quarantine = QuarantineStats(*quarantine)
 
     async def record_writer(self, connection: Connection) -> None:
         """Record, after `lock`, that this replica passes over the events of all aggregates that it does not declare."""
-        handled = self.state.after_writer(self._stream_types)
+        handled = self.state.after_writer(self.source.stream_types)
         if handled != self.state.aggregates:
-            params = {"name": self._name, "aggregates": sorted(handled)}
-            await connection.execute(with_prefix(SET_AGGREGATES, self._prefix), params)
+            params = {"name": self.name, "aggregates": sorted(handled)}
+            await connection.execute(with_prefix(SET_AGGREGATES, self.prefix), params)
             self.state = replace(self.state, aggregates=handled)
 
     async def move_past(self, connection: Connection, page: EventPage) -> list[StoredEvent]:
@@ -103,9 +107,11 @@ class Checkpoint:
         """
         failed = await self.move_to(connection, page)
         if failed and self._stops:
-            raise ProjectionStoppedError(self._name)
+            raise ProjectionStoppedError(self.name)
 
-        own_events = [event for event in page.events if event.stream_type in self._stream_types]
+        own_events = [
+            event for event in page.events if event.stream_type in self.source.stream_types
+        ]
         return [event for event in own_events if event.stream_id not in failed]
 
     async def move_to(self, connection: Connection, page: EventPage) -> set[str]:
@@ -116,12 +122,13 @@ class Checkpoint:
         # `quarantine.count` cannot replace this query: it omits what was committed during the wait for the lock.
         stream_ids = [event.stream_id for event in page.events]
         params = {
-            "name": self._name,
+            "name": self.name,
             "sequence": page.reached,
+            "digest": page.digest,
             "stream_ids": stream_ids,
             "stops": self._stops,
         }
-        failed = await connection.scalar(with_prefix(ADVANCE_CHECKPOINT, self._prefix), params)
+        failed = await connection.scalar(with_prefix(ADVANCE_CHECKPOINT, self.prefix), params)
         return set(failed)
 
 
@@ -131,22 +138,32 @@ class CheckpointState:
 
     Attributes:
         position: The position of the last event that has been applied or passed over.
+        digest: In another service's history, the `digest_event` of that event.
         aggregates: The aggregates that every writer has handled. None if no writer has recorded them, as none of
             release 0.1.0 does. The checkpoint then adopts the declared ones.
         has_rebuild_request: True if a replica has requested an automatic rebuild.
     """
 
     position: int = 0
+    digest: str = ""
     aggregates: frozenset[str] | None = None
     has_rebuild_request: bool = False
 
     @classmethod
     def from_row(
-        cls, position: int, aggregates: Sequence[str] | None, rebuild_for: Sequence[str] | None
+        cls,
+        position: int,
+        digest: str | None,
+        aggregates: Sequence[str] | None,
+        rebuild_for: Sequence[str] | None,
     ) -> Self:
         """Convert the columns of `dockyard.projections`."""
         recorded = None if aggregates is None else frozenset(aggregates)
-        return cls(position, recorded, rebuild_for is not None)
+        return cls(position, digest or "", recorded, rebuild_for is not None)
+
+    def is_at(self, other: CheckpointState) -> bool:
+        """Return whether two states end at the same event."""
+        return (self.position, self.digest) == (other.position, other.digest)
 
     def after_writer(self, declared: Collection[str]) -> frozenset[str]:
         """Return the aggregates that every writer has handled, including one that handles the `declared` ones."""
@@ -171,31 +188,37 @@ class QuarantineStats:
         count: Number of quarantined streams.
         oldest_age_seconds: Time since the earliest of them was quarantined.
         is_due: True if at least one stream is due for a retry.
+        is_diverged: True if the projection has stopped because its publisher no longer has the checkpoint's event.
     """
 
     count: int = 0
     oldest_age_seconds: float = 0.0
     is_due: bool = False
+    is_diverged: bool = False
 
 
-# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
+# Selects the checkpoint, and the `QuarantineStats`.
 # `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
 STATE_SQL = """
-    SELECT sequence, aggregates, rebuild_for, count, seconds, is_due
+    SELECT sequence, digest, aggregates, rebuild_for, count, seconds, is_due, is_diverged
       FROM {prefix}projections AS checkpoint CROSS JOIN LATERAL (
             SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
-                   coalesce(min(retry_at) <= now(), false) AS is_due
+                   coalesce(min(retry_at) <= now(), false) AS is_due,
+                   coalesce(bool_or(stream_id = ''), false) AS is_diverged
               FROM {prefix}quarantined_streams WHERE projection = checkpoint.name) AS quarantine
      WHERE name = :name
 """
 LOCK_STATE = f"{STATE_SQL} FOR UPDATE OF checkpoint"
 SELECT_STATE = f"SELECT {LAST_POSITION_SQL}, state.* FROM ({STATE_SQL}) AS state"  # noqa: S608
+INSERT_CHECKPOINT = (
+    "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
+)
 SET_AGGREGATES = (
     "UPDATE {prefix}projections SET aggregates = CAST(:aggregates AS text[]) WHERE name = :name"
 )
 # Also returns those of the given streams that have failed, or all failed streams if the projection stops for them.
 ADVANCE_CHECKPOINT = """
-    UPDATE {prefix}projections SET sequence = :sequence WHERE name = :name
+    UPDATE {prefix}projections SET sequence = :sequence, digest = nullif(:digest, '') WHERE name = :name
     RETURNING ARRAY(SELECT stream_id FROM {prefix}quarantined_streams
                      WHERE projection = :name AND (:stops OR stream_id = ANY(CAST(:stream_ids AS text[]))))
 """

@@ -30,6 +30,7 @@ from dockyard.personal_data import (
     PersonalValue,
     clear_values,
     find_values,
+    marked_fields,
     require_subjects,
 )
 
@@ -200,6 +201,26 @@ class EventCodec:
             return codec.from_json(Noted(data, payload.note))
         return apply_older_note(codec.from_json(data), data, payload)
 
+    def decode_without_personal_data(self, name: str, version: int, payload: Payload[str]) -> Any:
+        """Deserialise an event as the table `events` has it, with None also in fields that were marked after it."""
+        domain_event = self.decode(name, version, payload)
+        event_class = self.get_class(name)
+        if marked_fields(event_class):
+            data, _ = split_note(payload)
+            if find_values(event_class, self.upcast(name, version, data), ""):
+                return self.clear_personal_data(domain_event)
+        return domain_event
+
+    def clear_personal_data(self, domain_event: Any) -> Any:
+        """Return an event as it would be after an erasure."""
+        _, codec = self._by_class[type(domain_event)]
+        if not marked_fields(codec.type):
+            return domain_event
+
+        data, note = split_note(codec.pack_json(domain_event))
+        clear_values(data, find_values(codec.type, data, ""))
+        return codec.from_json(with_note(data, note))
+
     def upcast(self, name: str, version: int, payload: str | bytes) -> Any:
         """Return the JSON object of a stored event in its current schema version."""
         schema, _ = self._by_name[name]
@@ -236,6 +257,9 @@ def _separate_personal_zones(
 @dataclass(frozen=True)
 class RecordedEvent:
     """An event that was read from the event store. `data` is the event itself.
+
+    In a projection of a topic's history, `data`, `json` and `type` are those of the event's message. `position` is a
+    place among the publisher's events, and `schema_version` is the version of the publisher's mapping.
 
     Attributes:
         aggregate_id: The id of the aggregate that recorded the event.

@@ -17,6 +17,9 @@ writer had therefore finished, and the later snapshot sees its committed events.
 Only transactions that write events can hold back the watermark. Other long transactions do not delay readers.
 """
 
+from datetime import UTC, datetime
+from hashlib import blake2b
+
 from sqlalchemy import text
 
 # The position before the first event.
@@ -30,3 +33,9 @@ SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 # Selects the watermark and the last allocated position. Read the events in a later statement, because this statement's
 # snapshot may be too old to include all events up to the watermark.
 SELECT_WATERMARK = text("SELECT settled, newest FROM dockyard.settled_events()")
+
+
+def digest_event(stream_id: str, version: int, recorded_at: datetime) -> str:
+    """Identify a stored event by what no erasure or release changes. A position cannot, because a restore reuses it."""
+    identity = f"{stream_id} {version} {recorded_at.astimezone(UTC).isoformat()}"
+    return blake2b(identity.encode(), digest_size=16).hexdigest()

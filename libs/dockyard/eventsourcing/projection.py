@@ -16,21 +16,30 @@ from dockyard.errors import StartupError, UnavailableError, check_timeout
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of
 from dockyard.eventsourcing.automatic_rebuild import AutomaticRebuild
 from dockyard.eventsourcing.events import RecordedEvent
+from dockyard.eventsourcing.history_reader import (
+    HistoryClient,
+    HistoryReader,
+    HistoryUnavailableError,
+)
 from dockyard.eventsourcing.loading import to_recorded
 from dockyard.eventsourcing.position import LAST_POSITION_SQL
 from dockyard.eventsourcing.projection_updater import work_prefix
 from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.rebuild import ProjectionRebuilder, RebuildProgress
-from dockyard.eventsourcing.store import PostgresEventStore, StoredEvent
+from dockyard.eventsourcing.recorded_message import RecordedMessage
+from dockyard.eventsourcing.sources import EventSource, OwnEvents
+from dockyard.eventsourcing.store import StoredEvent
 from dockyard.eventsourcing.table_uses import count_other_uses, describe_other_write
 from dockyard.eventsourcing.tracking import Listeners
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.handlers.watchdog import Invocation, Watchdog
 from dockyard.jobs.suspects import Suspects
+from dockyard.messaging.topics import Topic
 from dockyard.redaction import list_parts, note_payloads
 
 EventHandler = Callable[[AsyncSession, RecordedEvent], Awaitable[None]]
 BatchHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
+ProjectedEvents = type[Aggregate] | Sequence[type[Aggregate]] | Topic
 # Calls an application's handler for some events, under a watchdog.
 Applier = Callable[[Watchdog, Connection, Sequence[RecordedEvent]], Awaitable[None]]
 
@@ -38,6 +47,8 @@ Applier = Callable[[Watchdog, Connection, Sequence[RecordedEvent]], Awaitable[No
 MAX_NAME_LENGTH = 50
 NAME_PATTERN = re.compile(rf"[a-z_][a-z0-9_]{{0,{MAX_NAME_LENGTH - 1}}}")
 CATCH_UP_TIMEOUT_SECONDS = 5.0
+# Even a query that will not wait must learn the publisher's newest position.
+MIN_CALL_TIMEOUT_SECONDS = 1.0
 
 CHECKPOINTS = table(
     "projections", column("name"), column("sequence", BigInteger), schema="dockyard"
@@ -55,6 +66,16 @@ CLAIM_TABLES = text(
 SELECT_OWNERS = text(
     "SELECT * FROM dockyard.projected_tables WHERE name = ANY(:tables)"
 ).bindparams(*text_arrays("tables"))
+# The audit finds the publisher here, even if it has never responded. Positions in two event stores cannot be compared.
+CLAIM_CHECKPOINT = text(
+    """
+    INSERT INTO dockyard.projections (name, sequence, publisher) VALUES (:name, 0, :publisher)
+    ON CONFLICT (name) DO NOTHING
+    """
+)
+SELECT_PUBLISHER = text(
+    "SELECT coalesce(publisher, '') FROM dockyard.projections WHERE name = :name"
+)
 
 
 class Projection:
@@ -71,7 +92,7 @@ class Projection:
     def __init__(
         self,
         name: str,
-        of: type[Aggregate] | Sequence[type[Aggregate]],
+        of: ProjectedEvents,
         tables: Sequence[Any],
         function: Callable[..., Awaitable[None]],
         applier: Applier,
@@ -85,11 +106,15 @@ class Projection:
             raise ValueError(
                 f"list the tables that projection {name} writes, so that a rebuild can replace them"
             )
+        if quarantine and isinstance(of, Topic):
+            raise ValueError(
+                f"projection {name} cannot have `quarantine=True`, because a history is read only in order"
+            )
 
         self.name = name
         self.quarantine = quarantine
-        classes = [of] if isinstance(of, type) else of
-        self._classes = {definition_of(cls).name: cls for cls in classes}
+        self.topic = of if isinstance(of, Topic) else None
+        self._classes = {} if isinstance(of, Topic) else name_aggregates(of)
         self.tables = [item if isinstance(item, Table) else item.__table__ for item in tables]
         self.function = function
         self._applier = applier
@@ -105,6 +130,8 @@ class Projection:
         After a release has added an aggregate to the projection, the read model lacks some of that aggregate's events
         until it is rebuilt. A call with the `position` of such an event waits for the rebuild. Other calls do not.
 
+        For a topic's history, positions are those of the publisher, which this call asks for its newest one.
+
         Args:
             position: The `position` of an aggregate after a write, which a client may send back with its query. If the
                 read model has reached it, waiting costs nothing. Defaults to all writes that have committed so far, on
@@ -113,7 +140,7 @@ class Projection:
 
         Raises:
             UnavailableError: With the code `read-model-stale`, if the read model does not catch up in time, as
-                when the projection has stopped at an earlier event.
+                when the projection has stopped at an earlier event, or its publisher is down.
             InvalidRequestError: If `position` was never issued.
             RuntimeError: If the caller is inside a transaction, which can hold the read model back.
         """
@@ -121,13 +148,10 @@ class Projection:
 
         context = self._get_context()
         deadline = context.clock.monotonic() + timeout_seconds
-        target = position
-        if target is None:
-            async with context.database.read() as connection:
-                target = await PostgresEventStore(connection).get_last_position()
-
         projector = context.get(self._create_projector)
-        if not await projector.wait_for(target, timeout_seconds):
+        target = await self._find_target(position, max(timeout_seconds, MIN_CALL_TIMEOUT_SECONDS))
+
+        if not await projector.wait_for(target, deadline - context.clock.monotonic()):
             raise _stale_error(f"the read model has not reached position {target} yet; retry")
 
         missing = await projector.find_missing_aggregate(position) if position is not None else None
@@ -136,6 +160,26 @@ class Projection:
             raise _stale_error(
                 f"the read model lacks events of {missing} until it has been rebuilt after the rollout; retry"
             )
+
+    async def _find_target(self, position: int | None, timeout_seconds: float) -> int:
+        """Return the position for which `catch_up` waits."""
+        context = self._get_context()
+        if position is not None:
+            await context.get(self._create_projector).check_position(position, timeout_seconds)
+            return position
+
+        try:
+            return await self.source.find_newest(context.database, timeout_seconds)
+        except HistoryUnavailableError as error:
+            # The reason is for operators, who find it in the log and the admin API.
+            raise _stale_error(
+                "the read model cannot be compared with its source now; retry"
+            ) from error
+
+    @property
+    def source(self) -> EventSource:
+        """The source of the running projector."""
+        return self._get_context().get(self._create_projector).source
 
     @property
     def aggregate_names(self) -> tuple[str, ...]:
@@ -185,6 +229,8 @@ class Projection:
                     f"the projection {self.name} would apply all events again to {taken.name}:"
                     f' keep `name="{taken.projection}"` and rebuild it, or use a new table'
                 )
+
+            await self._claim_checkpoint(connection)
         self._declared_at = min(row.declared_at for row in owners)
 
         projector = context.get(self._create_projector)
@@ -196,17 +242,39 @@ class Projection:
             context.on_drain(partial(context.get(Suspects).hand_over, work_prefix(self.name)))
 
         rebuild = AutomaticRebuild(
-            context, self.name, self._classes, self._create_rebuilder, projector.needs_review
+            context, self.name, projector.source, self._create_rebuilder, projector.needs_review
         )
         context.add_poller(rebuild.run)
         context.on_drain(rebuild.hand_over)
+
+    async def _claim_checkpoint(self, connection: Connection) -> None:
+        """Raise `StartupError` if the checkpoint is a position in another event store."""
+        publisher = self.topic.publishers[0] if self.topic else ""
+        if publisher:
+            await connection.execute(CLAIM_CHECKPOINT, {"name": self.name, "publisher": publisher})
+
+        stored = await connection.scalar(SELECT_PUBLISHER, {"name": self.name})
+        if stored not in {None, publisher}:
+            raise StartupError(
+                f"the projection {self.name} has followed the events of {stored or 'this service'}, and cannot change"
+                f" to those of {publisher or 'this service'}: give it a new name and new tables"
+            )
+
+    def _create_source(self, context: FrameworkContext) -> EventSource:
+        if self.topic is None:
+            return OwnEvents(self._classes)
+        return HistoryReader(context.get(self._create_client), self.name, context.clock)
+
+    def _create_client(self, context: FrameworkContext) -> HistoryClient:
+        assert self.topic is not None
+        return HistoryClient(context, self.topic)
 
     def _create_rebuilder(self) -> ProjectionRebuilder:
         context = self._get_context()
         return ProjectionRebuilder(
             context.settings.database_url,
             self.name,
-            self._classes,
+            self._create_source(context),
             self._format_tables(),
             self._apply,
             context.clock,
@@ -217,7 +285,7 @@ class Projection:
         return Projector(
             context.database,
             self.name,
-            self._classes,
+            self._create_source(context),
             self._apply_live,
             context.clock,
             lambda: context.membership.is_leader(self.name),
@@ -231,7 +299,7 @@ class Projection:
 
     async def _apply_live(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
         """Apply events. For those that an earlier projection may have applied, refuse writes to other tables."""
-        if events[0].position > self._declared_at:
+        if self.topic is None and events[0].position > self._declared_at:
             await self._apply(connection, events)
             return
 
@@ -244,18 +312,34 @@ class Projection:
             raise RuntimeError(describe_other_write(self.name, min(used)))
 
     async def _apply(self, connection: Connection, events: Sequence[StoredEvent]) -> None:
-        for event in events:
-            # A handler that selects events by `type` would pass over one that only a newer release handles.
-            codec = definition_of(self._classes[event.stream_type]).events
-            codec.check_known(event.type, event.schema_version)
-
-        recorded = [to_recorded(self._classes[event.stream_type], event) for event in events]
+        recorded = [self._to_recorded(event) for event in events]
         watchdog = Watchdog(self._get_context().settings, connection)
         try:
             await self._applier(watchdog, connection, recorded)
         except Exception as error:
             note_payloads(error, recorded)
             raise
+
+    def _to_recorded(self, event: StoredEvent) -> RecordedEvent:
+        """Convert an event. Raises `LookupError` for one of a newer release, which the handler could pass over."""
+        if self.topic is not None:
+            return RecordedMessage(self.topic, event)
+
+        cls = self._classes[event.stream_type]
+        definition_of(cls).events.check_known(event.type, event.schema_version)
+        return to_recorded(cls, event)
+
+
+def name_aggregates(
+    of: type[Aggregate] | Sequence[type[Aggregate]],
+) -> dict[str, type[Aggregate]]:
+    """Return the classes in the argument `of`, by their stored names."""
+    classes = [of] if isinstance(of, type) else of
+    if any(isinstance(cls, Topic) for cls in classes):
+        raise TypeError(
+            "`of` takes aggregate classes, or for a projection one topic: use one projection for each topic"
+        )
+    return {definition_of(cls).name: cls for cls in classes}
 
 
 def _stale_error(message: str) -> UnavailableError:

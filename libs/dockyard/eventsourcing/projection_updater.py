@@ -7,7 +7,7 @@ docs/patterns/cqrs.md.
 """
 
 import math
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import groupby
 
@@ -21,13 +21,12 @@ from dockyard.errors import (
     VersionConflictError,
 )
 from dockyard.eventsourcing.checkpoint import (
+    INSERT_CHECKPOINT,
     LIVE_PREFIX,
-    MAX_BATCH_SIZE,
     Checkpoint,
     ProjectionHandler,
     QuarantineStats,
     project_next_events,
-    read_page,
     with_prefix,
 )
 from dockyard.eventsourcing.failed_events import (
@@ -38,6 +37,7 @@ from dockyard.eventsourcing.failed_events import (
     UnappliedEvent,
     find_first_failure,
 )
+from dockyard.eventsourcing.sources import MAX_BATCH_SIZE, EventSource
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.handlers.setbacks import LossReporter, Setbacks
 from dockyard.jobs.retry_rule import RetryPolicy
@@ -61,9 +61,6 @@ MAX_REASON_LENGTH = 500
 SCHEMA_SQLSTATES = ("0A", "3F", "42")
 # Makes a deferred constraint fail in the savepoint of the events that violate it, and not at the commit.
 CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED"
-INSERT_CHECKPOINT = (
-    "INSERT INTO {prefix}projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING"
-)
 
 log = get_logger(__name__)
 
@@ -80,7 +77,7 @@ class ProjectionUpdater:
         self,
         database: Database,
         name: str,
-        stream_types: Collection[str],
+        source: EventSource,
         apply: ProjectionHandler,
         prefix: str = LIVE_PREFIX,
         *,
@@ -90,7 +87,7 @@ class ProjectionUpdater:
     ) -> None:
         self._database = database
         self._name = name
-        self._stream_types = stream_types
+        self._source = source
         self._apply = apply
         self._prefix = prefix
         self._stops = not quarantine
@@ -98,7 +95,7 @@ class ProjectionUpdater:
         self._may_follow_crash = may_follow_crash and guard is not None
 
         self._statement = partial(with_prefix, prefix=prefix)
-        self._checkpoint = Checkpoint(name, stream_types, prefix, stops=self._stops)
+        self._checkpoint = Checkpoint(name, source, prefix, stops=self._stops)
         self._loss_reporter = LossReporter(name)
         declare_failpoints(f"projection.before-commit:{name}", f"projection.after-commit:{name}")
 
@@ -114,6 +111,9 @@ class ProjectionUpdater:
 
         An error that an event has caused is recorded for a later retry. All other errors propagate.
         """
+        if idle_page := await self.fetch():
+            return idle_page, self._checkpoint.quarantine
+
         page = None if self._expects_failure() else await self._try_batch()
         if page is None:
             page = await self._commit_with_repeats(self._apply_separately)
@@ -125,8 +125,13 @@ class ProjectionUpdater:
             await self._commit_with_repeats(self._retry_quarantined)
         return page, stats
 
+    async def fetch(self) -> EventPage | None:
+        """Get the next batch if it is in another service. Return an empty page if there is nothing to apply."""
+        awaits_retry = self._stopped_at is not None
+        return await self._source.fetch(self._database, self._checkpoint, awaits_retry=awaits_retry)
+
     async def advance_within(self, connection: Connection) -> EventPage:
-        """Apply the next batch of events inside the caller's transaction, after an earlier `advance`.
+        """Apply the next batch of events inside the caller's transaction, after an `advance` and a `fetch`.
 
         The transaction must be allowed to wait for locks. Quarantined streams are not retried.
         """
@@ -140,18 +145,23 @@ class ProjectionUpdater:
         The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
         """
         async with self._database.read() as connection:
-            newest, quarantine = await self._checkpoint.load(connection)
+            newest = await self._checkpoint.load(connection)
 
-        return EventPage((), self._checkpoint.state.position, newest, newest), quarantine
+        position, quarantine = self.get_known_state()
+        return EventPage((), position, newest, newest), quarantine
+
+    def get_known_state(self) -> tuple[int, QuarantineStats]:
+        """Return the position and the failed streams, by the checkpoint as last read."""
+        return self._checkpoint.state.position, self._checkpoint.quarantine
 
     def needs_review(self) -> bool:
         """Return whether the checkpoint was outdated, or had a request for a rebuild, when it was last read."""
         state = self._checkpoint.state
-        return state.has_rebuild_request or state.is_outdated(self._stream_types)
+        return state.has_rebuild_request or state.is_outdated(self._source.stream_types)
 
     def find_missing_aggregates(self) -> frozenset[str]:
         """Return the declared aggregates whose events the read model may lack, by the checkpoint as last read."""
-        return self._checkpoint.state.find_missing(self._stream_types)
+        return self._checkpoint.state.find_missing(self._source.stream_types)
 
     def _expects_failure(self) -> bool:
         is_stopped = self._stops and self._checkpoint.quarantine.count > 0
@@ -222,16 +232,16 @@ class ProjectionUpdater:
         position = await self._checkpoint.lock(connection)
         earlier = await find_first_failure(connection, self._name, self._prefix)
         if earlier is not None and not self._may_retry(earlier, position):
-            newest = await PostgresEventStore(connection).get_last_position()
+            newest = await self._source.get_newest(connection)
             return EventPage((), position, newest, newest)
 
-        page = await read_page(connection, position)
+        page = await self._source.read(connection, self._checkpoint)
         event, error = await self._apply_until_error(connection, page)
         if event is not None:
-            page = _cut_before(page, event)
+            page = self._source.cut_before(page, event)
         await self._checkpoint.move_to(connection, page)
 
-        if earlier is not None and earlier.position <= page.reached:
+        if earlier is not None and _is_overcome(earlier, page, event if error else None):
             await self._delete_failure(connection, earlier.aggregate_id)
             log.info(
                 "projection continues",
@@ -256,7 +266,7 @@ class ProjectionUpdater:
         self, connection: Connection, page: EventPage
     ) -> tuple[StoredEvent | None, Exception | None]:
         """Return the first event that is not applied, if any, and its error unless it has only lost a conflict."""
-        events = [event for event in page.events if event.stream_type in self._stream_types]
+        events = [event for event in page.events if event.stream_type in self._source.stream_types]
         for event in events:
             try:
                 error = await self._try_events(connection, [event])
@@ -271,8 +281,8 @@ class ProjectionUpdater:
 
     async def _apply_or_quarantine(self, connection: Connection) -> EventPage:
         """Apply events in their global order, and quarantine each stream from the point at which it fails."""
-        position = await self._checkpoint.lock(connection)
-        page = await read_page(connection, position)
+        await self._checkpoint.lock(connection)
+        page = await self._source.read(connection, self._checkpoint)
         events = await self._checkpoint.move_past(connection, page)
 
         failed: set[str] = set()
@@ -286,7 +296,7 @@ class ProjectionUpdater:
             except VersionConflictError:
                 if run[0] is events[0]:
                     raise
-                page = _cut_before(page, run[0])
+                page = self._source.cut_before(page, run[0])
                 await self._checkpoint.move_to(connection, page)
                 break
 
@@ -325,7 +335,7 @@ class ProjectionUpdater:
         If a page fails, return its first event and the error. The pages before it stay applied.
         """
         load_page = partial(
-            PostgresEventStore(connection).load_positions, self._stream_types, stream_id
+            PostgresEventStore(connection).load_positions, self._source.stream_types, stream_id
         )
 
         after = first - 1
@@ -408,6 +418,7 @@ class ProjectionUpdater:
         values = {
             "name": self._name,
             "stream_id": event.stream_id,
+            "event_type": event.type if self._source.publisher else None,
             "reason": reason,
             "from_position": event.position,
             "delay_seconds": retry.delay_seconds(earlier_attempts + 2),
@@ -424,6 +435,10 @@ def work_prefix(projection: str) -> str:
     return f"projection {projection}, "
 
 
-def _cut_before(page: EventPage, first_omitted: StoredEvent) -> EventPage:
-    events = [event for event in page.events if event.position < first_omitted.position]
-    return EventPage(events, first_omitted.position - 1, page.settled, page.newest)
+def _is_overcome(earlier: UnappliedEvent, page: EventPage, failed: StoredEvent | None) -> bool:
+    """Return whether a projection is no longer stopped at an event, after a page that ends before `failed`."""
+    if failed is not None:
+        return failed.position != earlier.position or failed.stream_id != earlier.aggregate_id
+
+    # A publisher that was restored from a backup may not have the event any more.
+    return page.reached >= min(earlier.position, page.newest)

@@ -6,15 +6,18 @@ docs/patterns/cqrs.md.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from dockyard.clock import Clock, fail_on_stray_cancellation, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InDoubtError, InvalidRequestError, UnavailableError
 from dockyard.eventsourcing.checkpoint import ProjectionHandler, QuarantineStats
+from dockyard.eventsourcing.history_reader import HistoryUnavailableError
 from dockyard.eventsourcing.position import START_POSITION
 from dockyard.eventsourcing.projection_updater import ProjectionUpdater
+from dockyard.eventsourcing.sources import EventSource
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.jobs.suspects import AttemptGuard
 from dockyard.process import lag_registry, progress
@@ -22,13 +25,13 @@ from dockyard.telemetry import metrics, names
 from dockyard.telemetry.logs import get_logger
 from dockyard.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
 
-# The poll interval while events are pending (an uncommitted writer or a failed event), and the interval while the
-# projector is idle or another replica updates the read model.
+# The poll interval while events are pending (an uncommitted writer or a failed event) or come from another service,
+# and the interval while the projector is idle or another replica updates the read model.
 POLL_INTERVAL_SECONDS = 0.25
 IDLE_POLL_INTERVAL_SECONDS = 2.0
 RETRY_DELAY_SECONDS = 1.0
-# Delay after each batch, so that a busy projector applies a few dozen events at a time. A request that waits for a
-# position ends the delay early.
+# Delay after a batch that has caught up, so that a busy projector applies a few dozen events at a time. A request that
+# waits for a position ends the delay early.
 LINGER_SECONDS = 0.25
 
 log = get_logger(__name__)
@@ -39,7 +42,8 @@ class Projector:
 
     A failure delays one stream or the whole projection, but no event is ever skipped. With several replicas, the leader
     (`is_leader`) applies the events. Another replica does so only at startup, while one of its own requests waits for a
-    position, or if the checkpoint has not advanced since its last poll.
+    position, or if the checkpoint has not advanced since its last poll. Every replica follows another service's history,
+    because only its pages show the lag and the version of the mapping.
 
     Attributes:
         position: The read model's position in the event store, as last seen by this replica.
@@ -51,7 +55,7 @@ class Projector:
         self,
         database: Database,
         name: str,
-        stream_types: Collection[str],
+        source: EventSource,
         apply: ProjectionHandler,
         clock: Clock,
         is_leader: Callable[[], bool] = lambda: True,
@@ -61,6 +65,7 @@ class Projector:
     ) -> None:
         self._database = database
         self._name = name
+        self.source = source
         self._clock = clock
         self._is_leader = is_leader
 
@@ -72,13 +77,14 @@ class Projector:
 
         traced = _with_tracing(name, apply)
         self._updater = ProjectionUpdater(
-            database, name, stream_types, traced, quarantine=quarantine, guard=guard
+            database, name, source, traced, quarantine=quarantine, guard=guard
         )
         self._failure_component = (
             f"quarantined streams of {name}" if quarantine else f"stopped projection {name}"
         )
 
         self._is_idle = False
+        self._has_backlog = False
         self._lag = LagTracker(clock.monotonic())
         self.position = START_POSITION
         self.missing_aggregates: frozenset[str] = frozenset()
@@ -102,15 +108,17 @@ class Projector:
     async def run(self) -> None:
         """Keep the read model up to date until the task is cancelled, retrying after any error."""
         failures = 0
+        logged_code = None
         while True:
             try:
                 with progress.expect(f"projection {self._name}"), fail_on_stray_cancellation():
                     advanced = await self.step()
             except (UnavailableError, InDoubtError) as error:
                 failures += 1
-                if failures == 1:
+                if failures == 1 or error.code != logged_code:
+                    logged_code = error.code
                     log.warning(
-                        "projection is waiting for its database or for a dependency of its handler; retrying",
+                        "projection is waiting for its database, its publisher or a dependency of its handler; retrying",
                         extra={
                             "projection": self._name,
                             "position": self.position,
@@ -132,7 +140,8 @@ class Projector:
                         extra={"projection": self._name, "failures": failures},
                     )
                 failures = 0
-                await self._wait(linger=advanced)
+                if not self._has_backlog:
+                    await self._wait(linger=advanced)
                 continue
 
             await self._clock.sleep(RETRY_DELAY_SECONDS)
@@ -149,43 +158,56 @@ class Projector:
         try:
             state = await self._load_state_if_idle() or await self._load_state_if_advanced()
             page, quarantine = state or await self._updater.advance()
+        except HistoryUnavailableError:
+            await self._report(*self._updater.get_known_state())
+            raise
         finally:
             if self._updater.needs_review():
                 self.needs_review.set()
 
-        metrics.PARKED_ITEMS.labels(self._failure_component).set(quarantine.count)
-        lag_registry.report_lag(self._failure_component, quarantine.oldest_age_seconds, self._clock)
         self._lag.record(started_at, page)
-
         self._is_idle = _is_up_to_date(page, quarantine) and not self._wakeup.is_set()
-        async with self._position_changed:
-            self.position = page.reached
-            self._note_missing(self._updater.find_missing_aggregates())
-            self._position_changed.notify_all()
+        self._has_backlog = (
+            state is None
+            and not quarantine.is_diverged
+            and self.position < page.reached < page.settled
+        )
+
+        await self._report(page.reached, quarantine)
         return bool(page.events)
 
-    async def wait_for(self, position: int, timeout_seconds: float) -> bool:
-        """Wait until the read model has reached an event store position, and return False on timeout.
+    async def _report(self, position: int, quarantine: QuarantineStats) -> None:
+        """Give the checkpoint's state to the metrics, and to the requests that wait."""
+        metrics.PARKED_ITEMS.labels(self._failure_component).set(quarantine.count)
+        lag_registry.report_lag(self._failure_component, quarantine.oldest_age_seconds, self._clock)
 
-        Raises:
-            InvalidRequestError: If the position is beyond the last one allocated.
-        """
+        async with self._position_changed:
+            # After a restore, the publisher gives the positions that the read model has passed to other events.
+            self.position = START_POSITION if quarantine.is_diverged else position
+            self._note_missing(self._updater.find_missing_aggregates())
+            self._position_changed.notify_all()
+
+    async def check_position(self, position: int, timeout_seconds: float) -> None:
+        """Raise `InvalidRequestError` if a position is beyond the newest. An unavailable publisher cannot tell."""
         if self.position >= position:
-            return True
+            return
 
-        async with self._database.read() as connection:
-            last_position = await PostgresEventStore(connection).get_last_position()
-            if position > last_position:
+        with suppress(HistoryUnavailableError):
+            if position > await self.source.find_newest(self._database, timeout_seconds):
                 message = f"{str(position)[:40]!r} is not a valid position; use one from an earlier response"
                 raise InvalidRequestError(
                     message, code="position-invalid", fields={"position": message}
                 )
 
+    async def wait_for(self, position: int, timeout_seconds: float) -> bool:
+        """Wait until the read model has reached an event store position, and return False on timeout."""
+        if self.position >= position:
+            return True
         return await self._wait_until(lambda: self.position >= position, timeout_seconds)
 
     async def find_missing_aggregate(self, position: int) -> str | None:
         """Return the aggregate of the event at a position, if a replica may have passed over that event."""
-        if not self.missing_aggregates or position <= START_POSITION:
+        if self.source.publisher or not self.missing_aggregates or position <= START_POSITION:
             return None
 
         async with self._database.read() as connection:
@@ -235,7 +257,7 @@ class Projector:
 
     async def _load_state_if_idle(self) -> tuple[EventPage, QuarantineStats] | None:
         """Return the read model's progress if it still has nothing to do. This check needs no transaction."""
-        if not (self._is_idle and self._should_apply()):
+        if self.source.publisher or not (self._is_idle and self._should_apply()):
             return None
 
         state = await self._updater.load_state()
@@ -246,7 +268,7 @@ class Projector:
 
         A newly started replica always applies events, because its code may handle events that the others could not.
         """
-        if self._should_apply() or self.position == START_POSITION:
+        if self.source.publisher or self._should_apply() or self.position == START_POSITION:
             return None
 
         page, quarantine = await self._updater.load_state()
@@ -257,6 +279,11 @@ class Projector:
 
         A request that starts to wait for a position ends the sleep immediately.
         """
+        if self.source.publisher:  # No commit wakes this projector.
+            await wait_for_event(self._urgent_wakeup, POLL_INTERVAL_SECONDS)
+            self._urgent_wakeup.clear()
+            return
+
         if not linger and not self._should_apply():
             await wait_for_event(self._urgent_wakeup, IDLE_POLL_INTERVAL_SECONDS)
             self._urgent_wakeup.clear()

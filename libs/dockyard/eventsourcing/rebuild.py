@@ -37,6 +37,7 @@ from dockyard.errors import ConflictError, LockTimeoutError, UnavailableError
 from dockyard.eventsourcing.checkpoint import LIVE_PREFIX, ProjectionHandler, with_prefix
 from dockyard.eventsourcing.failed_events import find_first_failure
 from dockyard.eventsourcing.projection_updater import ProjectionUpdater
+from dockyard.eventsourcing.sources import EventSource
 from dockyard.eventsourcing.store import StoredEvent
 from dockyard.eventsourcing.table_uses import count_other_uses, describe_other_write
 from dockyard.jobs.suspects import AttemptGuard
@@ -54,6 +55,7 @@ ATTEMPT_TIMEOUT_SECONDS = 10.0
 # The ID of an attempt that no operator has started begins with this.
 AUTOMATIC_PREFIX = "automatic-"
 REBUILD_RUNNING = "rebuild-running"
+HISTORY_INCOMPLETE = "history-incomplete"
 
 AFTER_START = "rebuild.after-start"
 AFTER_BATCH = "rebuild.after-batch"
@@ -98,15 +100,16 @@ DELETE_ATTEMPT = text("DELETE FROM rebuild_run")
 # The first live table's comment holds the ID of the attempt that built it.
 SELECT_BUILT_BY = text("SELECT obj_description(to_regclass(:table), 'pg_class')")
 
-# The checkpoint never moves backwards, which preserves read-your-writes consistency. Any rebuild ends the request for
-# an automatic one.
+# The checkpoint never moves backwards, which preserves read-your-writes consistency, unless its publisher no longer has
+# its event. Any rebuild ends the request for an automatic one.
 COPY_CHECKPOINT = """
-    INSERT INTO dockyard.projections AS serving (name, sequence, aggregates)
-    SELECT name, sequence, aggregates FROM {prefix}projections
+    INSERT INTO dockyard.projections AS serving (name, sequence, digest, aggregates)
+    SELECT name, sequence, digest, aggregates FROM {prefix}projections
     ON CONFLICT (name) DO UPDATE
-       SET sequence = excluded.sequence, aggregates = excluded.aggregates,
+       SET sequence = excluded.sequence, digest = excluded.digest, aggregates = excluded.aggregates,
            rebuild_for = NULL, rebuild_at = NULL, has_rebuild_failed = NULL
      WHERE serving.sequence <= excluded.sequence
+        OR EXISTS (SELECT FROM dockyard.quarantined_streams WHERE projection = serving.name AND stream_id = '')
 """
 # Selects one of the streams of which the rebuild has applied less than the live projection, and their number.
 SELECT_NEW_FAILURE = """
@@ -121,12 +124,11 @@ COPY_QUARANTINE = (
     "INSERT INTO dockyard.quarantined_streams SELECT * FROM {prefix}quarantined_streams"
 )
 SELECT_PROGRESS = """
-    SELECT coalesce(max(sequence), 0), coalesce(pg_sequence_last_value('dockyard.events_sequence_seq'), 0),
+    SELECT coalesce(max(sequence), 0),
            (SELECT count(*) FROM {prefix}quarantined_streams JOIN {prefix}projections ON name = projection
              WHERE projection = :view AND from_position <= sequence)
       FROM {prefix}projections WHERE name = :view
 """
-SELECT_LIVE_PROGRESS = with_prefix(SELECT_PROGRESS, LIVE_PREFIX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +167,7 @@ class ProjectionRebuilder:
         self,
         url: str,
         projection: str,
-        stream_types: Collection[str],
+        source: EventSource,
         tables: Sequence[str],
         apply: ProjectionHandler,
         clock: Clock,
@@ -175,7 +177,7 @@ class ProjectionRebuilder:
         self._url = url
         self._schema = SCHEMA_PREFIX + projection
         self._prefix = f"{self._schema}.dockyard_"
-        self._stream_types = stream_types
+        self._source = source
         self._table_names = tables
 
         # The rows of `LOCATE_TABLES`, which are read at the start of each request.
@@ -263,16 +265,13 @@ class ProjectionRebuilder:
 
     async def _read_progress(self, database: Database, *, is_done: bool) -> RebuildProgress:
         """Read the rebuild's progress, or that of the live read model once the rebuild schema has been dropped."""
-        values = {"view": self._projection}
         async with database.read() as connection:
+            read = partial(read_progress, connection, self._projection, self._source)
             if not is_done:
                 with suppress(InvalidSchemaNameError, UndefinedTableError):
-                    of_copies = with_prefix(SELECT_PROGRESS, self._prefix)
-                    rows = await connection.execute(of_copies, values)
-                    return RebuildProgress(is_done, *rows.one())
+                    return RebuildProgress(is_done, *await read(self._prefix))
 
-            rows = await connection.execute(SELECT_LIVE_PROGRESS, values)
-            return RebuildProgress(is_done, *rows.one())
+            return RebuildProgress(is_done, *await read(LIVE_PREFIX))
 
     async def _locate_tables(self, database: Database) -> None:
         async with database.transaction() as connection:
@@ -381,7 +380,7 @@ class ProjectionRebuilder:
         return ProjectionUpdater(
             database,
             self._projection,
-            self._stream_types,
+            self._source,
             self._apply_to_copies,
             self._prefix,
             quarantine=self._quarantine,
@@ -402,6 +401,8 @@ class ProjectionRebuilder:
         if not await self._catch_up(database, updater):
             return False
 
+        # The swap calls no other service. A page from just before it usually reaches the live checkpoint.
+        await updater.fetch()
         try:
             async with database.transaction() as connection:
                 is_done = await self._swap_tables(connection, updater, attempt_id, force)
@@ -433,12 +434,19 @@ class ProjectionRebuilder:
         if self._quarantine:
             return
 
-        if failed := await find_first_failure(connection, self._projection, self._prefix):
-            message = (
-                f"the rebuild of {self._projection} was discarded, because its handler fails on {failed.type} of"
-                f" {failed.aggregate_id} at position {failed.position} ({failed.error}): correct the handler"
-            )
-            raise _RebuildRefusedError(ConflictError(message, code="rebuild-incomplete"))
+        failed = await find_first_failure(connection, self._projection, self._prefix)
+        if failed is None:
+            return
+
+        if not failed.type:
+            message = f"the rebuild of {self._projection} was discarded, because {failed.error}"
+            raise _RebuildRefusedError(ConflictError(message, code=HISTORY_INCOMPLETE))
+
+        message = (
+            f"the rebuild of {self._projection} was discarded, because its handler fails on {failed.type} of"
+            f" {failed.aggregate_id} at position {failed.position} ({failed.error}): correct the handler"
+        )
+        raise _RebuildRefusedError(ConflictError(message, code="rebuild-incomplete"))
 
     async def _swap_tables(
         self, connection: Connection, updater: ProjectionUpdater, attempt_id: str, force: bool
@@ -452,6 +460,7 @@ class ProjectionRebuilder:
             LockTimeoutError: If running queries hold a lock on the live table.
         """
         await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
+        await self._refuse_if_stopped(connection)
         await updater.advance_within(connection)
         await self._refuse_if_stopped(connection)
 
@@ -475,6 +484,18 @@ class ProjectionRebuilder:
         tables = [table.full_name for table in self._tables]
         values = {"step": step, "view": self._projection, "tables": tables, "run": attempt_id}
         await connection.execute(RUN_STEP, values | {"bookkeeping": BOOKKEEPING_TABLES})
+
+
+async def read_progress(
+    connection: Connection, projection: str, source: EventSource, prefix: str = LIVE_PREFIX
+) -> tuple[int, int, int]:
+    """Return a checkpoint's position, the newest position that its source knows, and its quarantined streams."""
+    rows = await connection.execute(with_prefix(SELECT_PROGRESS, prefix), {"view": projection})
+    position, quarantined_streams = rows.one()
+
+    # A source that has not reached its publisher yet knows no position.
+    newest = max(position, await source.get_newest(connection))
+    return position, newest, quarantined_streams
 
 
 def _digest_key(key: str) -> str:

@@ -7,6 +7,7 @@ See docs/patterns/event-sourcing.md.
 
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from datetime import datetime
+from typing import Any
 
 import msgspec
 from sqlalchemy import TextClause, text
@@ -191,15 +192,22 @@ class PostgresEventStore:
         reached = events[-1].position if is_full else watermark
         return EventPage(events, reached, watermark, last_position)
 
+    async def read_impersonal(
+        self, after: int, last: int, limit: int, max_bytes: int
+    ) -> tuple[list[StoredEvent], bool]:
+        """Read a page of events up to a watermark, as if all personal data were erased. Also return if it is full."""
+        params = {"after": after, "last": last}
+        return await self._select_page(READ_IMPERSONAL, params, limit, max_bytes)
+
     async def get_last_position(self) -> int:
         """Return the last position allocated in the event store, even if its event is not yet committed."""
         return int(await self._connection.scalar(SELECT_LAST_POSITION) or 0)
 
     async def _select_page(
-        self, statement: TextClause, params: Values, limit: int
+        self, statement: TextClause, params: Values, limit: int, max_bytes: int | None = None
     ) -> tuple[list[StoredEvent], bool]:
         """Run a statement of `_create_page_query`. Return its events, and whether a limit has ended the page."""
-        limits = {"limit": limit, "max_bytes": MAX_PAGE_BYTES}
+        limits = {"limit": limit, "max_bytes": max_bytes or MAX_PAGE_BYTES}
         rows = await self._connection.execute(statement, {**params, **limits})
 
         events = [StoredEvent(*columns) for *columns, _ in rows]
@@ -240,13 +248,16 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 class StoredEvent(msgspec.Struct, frozen=True):
-    """A row of the event store, with its global `position` and its `version` within its stream."""
+    """A row of the event store, with its global `position` and its `version` within its stream.
+
+    In another service's history, `type` and `data` are those of the event's message, and `data` is bytes.
+    """
 
     position: int
     stream_id: str
     version: int
     type: str
-    data: str
+    data: Any
     traceparent: str
     recorded_at: datetime
     stream_type: str
@@ -278,12 +289,14 @@ class EventPage(msgspec.Struct, frozen=True):
         reached: The position from which to continue reading.
         settled: The watermark. No new event can appear at or below it.
         newest: The last allocated position. Events above `settled` may still be uncommitted.
+        digest: In another service's history, the `digest_event` of the event at `reached`.
     """
 
     events: Sequence[StoredEvent]
     reached: int
     settled: int
     newest: int
+    digest: str = ""
 
 
 # Fills the `{}` of `_APPEND` if an event has personal data.
@@ -320,9 +333,14 @@ _COLUMNS = """
     CASE WHEN strpos(note::text, 'null') > 0 THEN dockyard.with_personal_data(sequence, note) ELSE note END::text
 """
 _EVENT_BYTES = "octet_length(dockyard.with_personal_data(sequence, data)::text)"
+_IMPERSONAL_COLUMNS = """
+    sequence, stream_id, version, type, data::text, traceparent, recorded_at, stream_type, schema_version, note::text
+"""
 
 
-def _create_page_query(order: str, condition: str = "true") -> TextClause:
+def _create_page_query(
+    order: str, condition: str = "true", columns: str = _COLUMNS, size: str = _EVENT_BYTES
+) -> TextClause:
     """Return a statement for one page of the events whose column `order` is above `after`, and at most `last`.
 
     Its last column is true if the page has reached `max_bytes`. `cut` reads no event behind that point.
@@ -332,12 +350,12 @@ def _create_page_query(order: str, condition: str = "true") -> TextClause:
         f"""
         WITH cut AS MATERIALIZED (
             SELECT {order} FROM (
-                SELECT {order}, sum({_EVENT_BYTES}) OVER (ORDER BY {order} ROWS UNBOUNDED PRECEDING) AS bytes
+                SELECT {order}, sum({size}) OVER (ORDER BY {order} ROWS UNBOUNDED PRECEDING) AS bytes
                   FROM (SELECT * FROM dockyard.events WHERE {in_range} :last ORDER BY {order} LIMIT :limit) AS page
                 ) AS measured
              WHERE bytes >= :max_bytes ORDER BY {order} LIMIT 1
         )
-        SELECT {_COLUMNS}, EXISTS (TABLE cut) FROM dockyard.events
+        SELECT {columns}, EXISTS (TABLE cut) FROM dockyard.events
          WHERE {in_range} coalesce((TABLE cut), :last) ORDER BY {order} LIMIT :limit
         """  # noqa: S608  (constants)
     )
@@ -407,6 +425,9 @@ SAVE_SNAPSHOTS = text(
 
 # Selects the events between two positions, in order. `last` must be a watermark read by an earlier statement.
 READ_BETWEEN = _create_page_query("sequence")
+READ_IMPERSONAL = _create_page_query(
+    "sequence", columns=_IMPERSONAL_COLUMNS, size="octet_length(data::text)"
+)
 
 
 def _to_first_pages(rows: Sequence[Row], limit: int) -> tuple[list[FirstPage], bool]:

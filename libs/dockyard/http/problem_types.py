@@ -274,6 +274,10 @@ PROBLEM_TYPES: dict[str, ProblemType] = {
     "concurrent-update": ProblemType(
         "Another process or operator changed the transaction first.", RELOAD_STATE
     ),
+    "history-incomplete": ProblemType(
+        "A rebuild was discarded, because the publisher cannot deliver its next event. `detail` gives the reason.",
+        RELOAD_STATE,
+    ),
     "rebuild-incomplete": ProblemType(
         "The rebuilt read model lacked data that the live one has, and was discarded.", RELOAD_STATE
     ),

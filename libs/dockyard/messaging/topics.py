@@ -40,6 +40,8 @@ class Topic:
             before a type gets a new one.
         subscribers: The names of the services that consume the topic. If there are none, events are purged as soon as
             they have been published.
+        readers: The names of the services that may project the topic's history, from its first event on. The topic
+            then has one publisher, which declares it with `Service.history`. Readers hold back no event in the outbox.
 
     Raises:
         ValueError: If the name is invalid, the topic or an event type has no publisher, or two event types have the
@@ -53,6 +55,7 @@ class Topic:
         events: Collection[type],
         publishers: Collection[str] | Mapping[str, Collection[type]],
         subscribers: Collection[str],
+        readers: Collection[str] = (),
     ) -> None:
         if not _NAME.fullmatch(name):
             raise ValueError(
@@ -62,17 +65,24 @@ class Topic:
             raise ValueError(
                 f"topic {name!r} needs a non-empty list of publishers and a list of subscribers"
             )
+        if isinstance(readers, str) or (readers and len(publishers) > 1):
+            raise ValueError(
+                f"topic {name!r} needs a list of readers and a single publisher, whose event store is its history"
+            )
 
         self.name = name
         self.events = tuple(events)
         self.publishers = tuple(publishers)
         self.subscribers = tuple(subscribers)
+        self.readers = tuple(readers)
+        self.has_history = bool(readers)
         self.is_choreographed = False
 
         self._codecs: dict[type, Codec[Any]] = {
             event_type: codec_for(event_type) for event_type in events
         }
-        if len({codec.name for codec in self._codecs.values()}) < len(self.events):
+        self._codecs_by_name = {codec.name: codec for codec in self._codecs.values()}
+        if len(self._codecs_by_name) < len(self.events):
             raise ValueError(f"topic {name!r} has two event types with the same name; rename one")
 
         self._types_by_publisher = publishers if isinstance(publishers, Mapping) else {}
@@ -97,6 +107,10 @@ class Topic:
             )
         return self._codecs[event_type]
 
+    def find_codec(self, name: str) -> Codec[Any] | None:
+        """Return the codec of the event type with a name, or None if the topic does not list it."""
+        return self._codecs_by_name.get(name)
+
     def publishers_of(self, event_type: type) -> Sequence[str]:
         """Return the names of the services that may publish an event type."""
         return [name for name in self.publishers if not self.forbids(name, event_type)]
@@ -113,6 +127,15 @@ class Topic:
             raise ValueError(
                 f"service {service!r} cannot publish {event_type.__name__} to topic {self.name!r}; "
                 "add the type to its entry in `publishers`"
+            )
+
+    def refuse_direct_publish(self) -> None:
+        """Raise `ValueError` if a handler may not publish to the topic, because the framework derives its events."""
+        self.refuse_if_choreographed()
+        if self.has_history:
+            raise ValueError(
+                f"topic {self.name!r} has a history, whose readers would miss this event: record an event on an"
+                " aggregate, and return its message from the function of `service.history`"
             )
 
     def refuse_if_choreographed(self) -> None:

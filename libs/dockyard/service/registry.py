@@ -28,7 +28,13 @@ from dockyard.erasure.eraser import ErasureFunction, StoredTypes
 from dockyard.errors import StartupError
 from dockyard.eventsourcing.admin import ProjectionAdmin
 from dockyard.eventsourcing.aggregate import Aggregate, definition_of, find_aggregates
+from dockyard.eventsourcing.projection import Projection
 from dockyard.eventsourcing.repository import Repository
+from dockyard.eventsourcing.topic_history import (
+    HISTORY_SERVICE,
+    TopicHistory,
+    create_history_servicer,
+)
 from dockyard.messaging.dead_letters import dead_letter_router
 from dockyard.messaging.service_messaging import ServiceMessaging
 from dockyard.messaging.subscriptions import Subscription
@@ -58,6 +64,7 @@ from dockyard.service.stored_names import StoredName, register_names
 from dockyard.settings import ServiceSettings
 from dockyard.timers.http_api import timer_router
 from dockyard.v1.coordination_pb2_grpc import add_CoordinatorServiceServicer_to_server
+from dockyard.v1.history_pb2_grpc import add_HistoryServiceServicer_to_server
 from dockyard.v1.participant_pb2_grpc import add_ParticipantServiceServicer_to_server
 
 # Alembic is slow to import.
@@ -111,6 +118,8 @@ class ServiceRegistry[S: ServiceSettings]:
         http_peers: The peers for which the service has declared an HTTP client.
         stored_names: The names of the commands, schedules, projections and tracked choreographies.
         repositories: The read access to aggregates, by their class.
+        histories: The topics whose messages the service derives from stored events, by name.
+        projections: The read models.
         imported_types: The types that a `KafkaBridge` imports, by their name in dead letters, for an erasure.
         erasure_function: The application's part of an erasure, if it has one.
         max_lag_seconds: The limits of backpressure, or None if the service has not declared admission control.
@@ -143,6 +152,8 @@ class ServiceRegistry[S: ServiceSettings]:
         self.http_peers: set[str] = set()
         self.stored_names: list[StoredName] = []
         self.repositories: dict[type[Aggregate], Repository[Any]] = {}
+        self.histories: dict[str, TopicHistory] = {}
+        self.projections: list[Projection] = []
         self.imported_types: dict[str, type] = {}
         self.erasure_function: ErasureFunction | None = None
         self.max_lag_seconds: Mapping[Any, float] | None = None
@@ -179,6 +190,7 @@ class ServiceRegistry[S: ServiceSettings]:
         if self._context is not None:
             raise RuntimeError(f"the service {self.name} is already running in this process")
         self.complete_choreographies()
+        self.check_histories()
 
         try:
             async with open_context(self.name, settings, clock, safeguards) as self._context:
@@ -341,6 +353,71 @@ class ServiceRegistry[S: ServiceSettings]:
 
         self.sagas += compiled.values()
         return Coordinator(compiled, running)
+
+    def add_history(self, history: TopicHistory) -> None:
+        """Register the mapping of a topic's history, and serve it to the topic's readers. See `Service.history`."""
+        topic = history.topic
+        topic.refuse_if_choreographed()
+        if topic.name in self.histories:
+            raise ValueError(
+                f"topic {topic.name!r} already has a history: pass all of its aggregates in `of`"
+            )
+        if topic.publishers != (self.name,):
+            raise ValueError(
+                f"topic {topic.name!r} can have a history in {self.name!r} only if that is its only publisher"
+            )
+
+        if topic.readers and not any(item.name == HISTORY_SERVICE for item in self.apis.servicers):
+            servicer = DeclaredServicer(
+                HISTORY_SERVICE,
+                lambda: create_history_servicer(self.context, self.histories),
+                add_HistoryServiceServicer_to_server,
+            )
+            self.apis.servicers.append(servicer)
+        if topic.subscribers:
+            self.messaging.add_published(topic)
+
+        topic.has_history = True
+        self.histories[topic.name] = history
+
+    def add_projection(self, projection: Projection, *, is_named: bool) -> None:
+        """Register a read model. See `Service.projection`."""
+        topic = projection.topic
+        if topic and self.name in topic.publishers:
+            raise ValueError(
+                f"{self.name} has the events of topic {topic.name!r} itself: pass their aggregate in `of`"
+            )
+        if topic and self.name not in topic.readers:
+            raise ValueError(
+                f"service {self.name!r} is not a reader of topic {topic.name!r}; add it to `readers`"
+            )
+
+        self.projection_admin.add(projection)
+        self.projections.append(projection)
+        self.stored_names.append(StoredName("projection", projection.name, is_explicit=is_named))
+        self.add_resource(projection.open)
+
+    @property
+    def history_topics(self) -> Sequence[Topic]:
+        """The topics whose history the service offers or follows."""
+        offered = [history.topic for history in self.histories.values()]
+        followed = [projection.topic for projection in self.projections if projection.topic]
+        return list(dict.fromkeys([*offered, *followed]))
+
+    def check_histories(self) -> None:
+        """Raise `StartupError` if a topic lacks its history, or has personal data. `dockyard check` calls this too."""
+        for topic in self.published_topics:
+            if topic.readers and topic.name not in self.histories:
+                raise StartupError(
+                    f"topic {topic.name!r} has `readers`, but no history: declare it with `service.history`"
+                )
+
+        for topic in self.history_topics:
+            if marked := [event for event in topic.events if marked_fields(event)]:
+                raise StartupError(
+                    f"topic {topic.name!r} has a history, so {marked[0].__name__} cannot have personal data: a"
+                    " reader's copy would outlive an erasure. Send an id instead, or use another topic for it"
+                )
 
     @cached_property
     def projection_admin(self) -> ProjectionAdmin:

@@ -37,10 +37,17 @@ from dockyard.erasure.older_data import restart_saga_search
 from dockyard.errors import PendingError, StartupError
 from dockyard.eventsourcing.aggregate import Aggregate, check_used_aggregates, checking_aggregates
 from dockyard.eventsourcing.history_api import history_router
-from dockyard.eventsourcing.projection import Applier, Projection, for_each_batch, for_each_event
+from dockyard.eventsourcing.projection import (
+    Applier,
+    Projection,
+    for_each_batch,
+    for_each_event,
+    name_aggregates,
+)
 from dockyard.eventsourcing.projection import BatchHandler as ProjectionBatchHandler
 from dockyard.eventsourcing.projection import EventHandler as ProjectionHandler
 from dockyard.eventsourcing.repository import Repository
+from dockyard.eventsourcing.topic_history import EventMapping, TopicHistory
 from dockyard.handlers.executor import HandlerOptions
 from dockyard.handlers.signatures import check_handler, name_of
 from dockyard.http.early_responses import tracking_block
@@ -605,10 +612,48 @@ class Service[S: ServiceSettings = ServiceSettings]:
             self.registry.add_resource(self.registry.repositories[cls].open)
         return self.registry.repositories[cls]
 
+    def history[MappingT: EventMapping](
+        self,
+        topic: Topic,
+        *,
+        of: type[Aggregate] | Sequence[type[Aggregate]],
+        version: int = 1,
+        lazy: bool = False,
+    ) -> Callable[[MappingT], MappingT]:
+        """Declare how stored events become a topic's messages: `def to_message(aggregate_id, event) -> message | None`.
+
+        The topic's subscribers get each new event's message through the outbox, with the aggregate's id as its key. Its
+        `readers` can project the messages of all events, from the first one on. `tx.publish` refuses the topic.
+
+        The function runs again whenever a reader asks for an event, so its result must depend only on its arguments.
+        It gets the event after upcasting, and with None in each `Personal` field. No message may have such a field.
+
+        Args:
+            topic: A topic whose only publisher is this service.
+            of: The aggregate class, or classes, whose events the function gets.
+            version: Raise it when past events get other messages, such as with a new type or field. The readers then
+                rebuild their read models after the rollout.
+            lazy: As for `Transaction.publish`.
+
+        Raises:
+            TypeError: If the function is async, or has other parameters.
+            ValueError: If the topic has another publisher or another history, or `version` is not positive.
+        """
+        classes = list(name_aggregates(of).values())
+
+        def register(mapping: MappingT) -> MappingT:
+            history = TopicHistory(topic, classes, mapping, version, lazy=lazy)
+            self.registry.add_history(history)
+            for cls in classes:
+                self.repository(cls).on_event(history.publish)
+            return mapping
+
+        return register
+
     def projection(
         self,
         *,
-        of: type[Aggregate] | Sequence[type[Aggregate]],
+        of: type[Aggregate] | Sequence[type[Aggregate]] | Topic,
         tables: Sequence[Any],
         name: str = "",
         timeout_seconds: float | None = None,
@@ -621,13 +666,16 @@ class Service[S: ServiceSettings = ServiceSettings]:
         that event, and retries it until it succeeds. See `dockyard.eventsourcing` for an example.
 
         Args:
-            of: The aggregate class, or classes, whose events the handler gets.
+            of: The aggregate class, or classes, whose events the handler gets. Or another service's topic that lists
+                this service in `readers`: the handler then gets all messages of its `history`. Add that service to
+                `follows` in `dockyard.toml`.
             tables: All SQLAlchemy models or tables that the handler writes. Only an erasure may write them too,
                 because a rebuild replaces them. A replay of old events fails if it writes any other table.
             name: The name of the checkpoint. Defaults to the function's name. A new name needs new tables.
             timeout_seconds: How long the handler may run, while later events wait. See `action`.
             quarantine: If true, a failed event holds back only its own aggregate, whose events are then applied after
                 newer events of others. Use it only if no aggregate's rows depend on another's. Defaults to false.
+                A projection of a topic cannot have it.
         """
         return lambda handler: self._add_projection(
             name,
@@ -641,7 +689,7 @@ class Service[S: ServiceSettings = ServiceSettings]:
     def batch_projection(
         self,
         *,
-        of: type[Aggregate] | Sequence[type[Aggregate]],
+        of: type[Aggregate] | Sequence[type[Aggregate]] | Topic,
         tables: Sequence[Any],
         name: str = "",
         timeout_seconds: float | None = None,
@@ -974,7 +1022,7 @@ class Service[S: ServiceSettings = ServiceSettings]:
     def _add_projection(
         self,
         name: str,
-        of: type[Aggregate] | Sequence[type[Aggregate]],
+        of: type[Aggregate] | Sequence[type[Aggregate]] | Topic,
         tables: Sequence[Any],
         handler: Callable[..., Awaitable[None]],
         applier: Applier,
@@ -991,10 +1039,7 @@ class Service[S: ServiceSettings = ServiceSettings]:
             quarantine=quarantine,
         )
 
-        self.registry.projection_admin.add(projection)
-        stored_name = StoredName("projection", projection.name, is_explicit=bool(name))
-        self.registry.stored_names.append(stored_name)
-        self.registry.add_resource(projection.open)
+        self.registry.add_projection(projection, is_named=bool(name))
         return projection
 
 

@@ -386,13 +386,18 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         description="The services that this one calls, as a JSON object from name to the `host:port` of its"
         " internal gRPC port, to an HTTP URL, or to the `grpcs://` or `grpc://` URL of an outside gRPC server.",
     )
+    follows: dict[str, str] = Field(
+        default={},
+        description="The services whose topics' histories this one projects, as a JSON object from name to the"
+        " `host:port` of its internal gRPC port.",
+    )
     peer_secrets: dict[
         str, Annotated[str, Field(pattern=rf"^{_PEER_SECRET}(,{_PEER_SECRET})*$")]
     ] = Field(
         default={},
         repr=False,
-        description="The secret that this service shares with each gRPC peer, as a JSON object by name. Not used with"
-        " mTLS. To rotate one, list several with commas: the first is sent, and all are accepted.",
+        description="The secret that this service shares with each gRPC peer, publisher of a history and reader, as a"
+        " JSON object by name. Not used with mTLS. To rotate one, list several with commas: the first is sent, and all are accepted.",
     )
     callers: list[str] = Field(
         default=[],
@@ -565,7 +570,7 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
             raise ValueError("must be DEBUG, INFO, WARNING, ERROR or CRITICAL")
         return logging.getLevelName(level)
 
-    @field_validator("peers")
+    @field_validator("peers", "follows")
     @classmethod
     def _spell_peers(cls, peers: dict[str, str]) -> dict[str, str]:
         return {

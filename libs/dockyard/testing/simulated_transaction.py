@@ -118,6 +118,7 @@ class SimulatedTransaction(Transaction):
         self, topic: Topic, event: object, *, key: str | None = None, lazy: bool = False
     ) -> None:
         """Record an event, if the topic can carry it."""
+        topic.refuse_direct_publish()
         encode_event(topic, event, self.id if key is None else key)
         self.store.events.append(copy_input(event))
 

@@ -10,6 +10,7 @@ from dockyard_cli.check.contracts import (
     Payload,
     SagaContract,
     ServiceContracts,
+    Shape,
     StoredEventContract,
     SystemContracts,
     TopicContract,
@@ -116,6 +117,8 @@ REMOVAL_REMEDIES = {
     "event": "keep the type under this name until no release publishes it, and the subscribers have no lag",
     "publisher": "keep it in `publishers` until the subscribers have no lag, or they never read its last events",
     "subscriber": "keep it in `subscribers` until it has no lag, or the events that it has not read are purged",
+    "reader": "keep it in `readers` until no deployed release of it has a projection of the topic",
+    "history": "keep it until no deployed release has a projection of the topic",
     "external subscriber": (
         "keep it under this name until it has no lag, or its events become dead letters; if the service no longer reads"
         " the topic, also remove it from `subscribers`"
@@ -130,6 +133,7 @@ def find_changes(old: SystemContracts, new: SystemContracts) -> list[CheckFindin
         before = old.services.get(name, ServiceContracts())
         after = new.services.get(name, ServiceContracts())
         findings += _compare_service(f"{name}: ", before, after)
+        findings += _compare_histories(name, old, new)
 
     findings += _compare_each("", "topic", old.topics, new.topics, _compare_topic)
     return findings
@@ -278,6 +282,13 @@ def _compare_projections(prefix: str, old: ServiceContracts, new: ServiceContrac
         certainly_new, possibly_new = _list_projected_aggregates(new, name)
 
         subject = f"{prefix}projection {name}"
+        if old.followed_topics.get(name) != new.followed_topics.get(name):
+            remedy = (
+                "give it a new name and new tables, because its position is that of the old source"
+            )
+            yield CheckFinding(subject, "it now reads another source", remedy)
+            continue
+
         rebuild = f"run `dockyard rebuild-projection {name}` after the rollout has finished"
 
         for aggregate in sorted(certainly_new - possibly_old):
@@ -311,6 +322,51 @@ def _list_projected_aggregates(
     return aggregates, aggregates
 
 
+def _compare_histories(service: str, old: SystemContracts, new: SystemContracts) -> Findings:
+    before = old.services.get(service, ServiceContracts()).histories
+    after = new.services.get(service, ServiceContracts()).histories
+    yield from _compare_names(f"{service}: ", "history", tuple(before), tuple(after))
+
+    for topic in sorted(before.keys() & after.keys()):
+        subject = f"{service}: history {topic}"
+        old_version = before[topic].version
+        new_version = after[topic].version
+        if new_version != old_version:
+            change = f"its version changed from {old_version} to {new_version}"
+            yield CheckFinding(subject, f"{change}, so its readers rebuild their read models")
+            continue
+
+        gains = list(_describe_gains(old.topics[topic], new.topics[topic]))
+        if before[topic].aggregates != after[topic].aggregates:
+            gains.append("it maps other aggregates")
+
+        for gain in gains:
+            remedy = f"pass `version={old_version + 1}` to `service.history`, or the readers' past rows stay as they are"
+            yield CheckFinding(subject, f"{gain}, but its version is still {old_version}", remedy)
+
+
+def _describe_gains(old: TopicContract, new: TopicContract) -> Iterator[str]:
+    for name, payload in sorted(new.events.items()):
+        if name not in old.events:
+            yield f"it gains the message {name}"
+        elif added := _list_fields(payload) - _list_fields(old.events[name]):
+            yield f"the message {name} gains the field {min(added)}"
+
+
+def _list_fields(payload: Payload) -> set[str]:
+    """Return the paths of a payload's fields. The fields of a recursive type are listed once."""
+
+    def walk(shape: Shape, path: str, outer: frozenset[str]) -> Iterator[str]:
+        for item in shape.items:
+            yield from walk(item, path, outer)
+        if shape.type == "object" and shape.name not in outer:
+            for name, field in payload.objects[shape.name].items():
+                yield f"{path}{name}"
+                yield from walk(field, f"{path}{name}.", outer | {shape.name})
+
+    return set(walk(payload.root, "", frozenset()))
+
+
 def _compare_topic(subject: str, old: TopicContract, new: TopicContract) -> Findings:
     if old.partitions != new.partitions:
         yield CheckFinding(
@@ -321,6 +377,8 @@ def _compare_topic(subject: str, old: TopicContract, new: TopicContract) -> Find
 
     yield from _compare_names(f"{subject}: ", "publisher", old.publishers, new.publishers)
     yield from _compare_names(f"{subject}: ", "subscriber", old.subscribers, new.subscribers)
+
+    yield from _compare_names(f"{subject}: ", "reader", old.readers, new.readers)
 
     compare_event = partial(_compare_payload, remedies=PUBLISHED_EVENT_REMEDIES)
     yield from _compare_each(f"{subject}: ", "event", old.events, new.events, compare_event)

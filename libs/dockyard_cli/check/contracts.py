@@ -114,6 +114,14 @@ class TopicContract(_Record, frozen=True):
     subscribers: tuple[str, ...]
     partitions: int
     events: dict[str, Payload]
+    readers: tuple[str, ...] = ()
+
+
+class HistoryContract(_Record, frozen=True):
+    """The version of the mapping from stored events to a topic's messages, and the aggregates that it covers."""
+
+    version: int
+    aggregates: tuple[str, ...]
 
 
 class ServiceContracts(_Record, frozen=True):
@@ -129,6 +137,8 @@ class ServiceContracts(_Record, frozen=True):
         projections: The stored names of the aggregates whose events each projection reads. A file from before
             version 0.1.0 has only the names of the projections.
         choreographies: Each choreography that the service tracks, with its steps and events in order.
+        histories: The mapping of each topic whose history the service offers.
+        followed_topics: The topic of each projection that follows another service's history.
     """
 
     actions: dict[str, ActionContract] = {}
@@ -140,6 +150,8 @@ class ServiceContracts(_Record, frozen=True):
     schedules: tuple[str, ...] = ()
     projections: dict[str, tuple[str, ...]] | tuple[str, ...] = {}
     choreographies: tuple[str, ...] = ()
+    histories: dict[str, HistoryContract] = {}
+    followed_topics: dict[str, str] = {}
 
 
 class SystemContracts(_Record, frozen=True):

@@ -11,6 +11,7 @@ from dockyard.saga.declaration.definition import RemoteActivity, SagaPlan
 from dockyard.saga.declaration.description import describe_steps
 from dockyard_cli.check.contracts import (
     ActionContract,
+    HistoryContract,
     Payload,
     SagaContract,
     ServiceContracts,
@@ -46,20 +47,23 @@ def describe_contracts(
         aggregates={definition_of(cls).name: _describe_aggregate(cls) for cls in aggregates},
         external_subscribers=tuple(sorted(service.registry.messaging.external)),
         schedules=_list_names(service, "schedule"),
-        projections={
-            name: service.registry.projection_admin.get(name).aggregate_names
-            for name in _list_names(service, "projection")
-        },
+        projections={item.name: item.aggregate_names for item in service.registry.projections},
         choreographies=_list_names(service, "choreography"),
+        histories={
+            name: HistoryContract(history.version, history.aggregate_names)
+            for name, history in service.registry.histories.items()
+        },
+        followed_topics={
+            item.name: item.topic.name for item in service.registry.projections if item.topic
+        },
     )
 
 
 def describe_topics(service: Service[Any]) -> dict[str, TopicContract]:
-    """Describe the topics that a service publishes to or consumes."""
-    return {
-        topic.name: _describe_topic(topic)
-        for topic in (*service.registry.published_topics, *service.registry.subscribed_events)
-    }
+    """Describe the topics that a service publishes to, consumes or projects."""
+    registry = service.registry
+    topics = (*registry.published_topics, *registry.subscribed_events, *registry.history_topics)
+    return {topic.name: _describe_topic(topic) for topic in topics}
 
 
 def _list_names(service: Service[Any], kind: str) -> tuple[str, ...]:
@@ -101,5 +105,9 @@ def _describe_topic(topic: Topic) -> TopicContract:
         topic.codec(event_type).name: describe_type(event_type) for event_type in topic.events
     }
     return TopicContract(
-        tuple(sorted(topic.publishers)), tuple(sorted(topic.subscribers)), PARTITIONS, events
+        tuple(sorted(topic.publishers)),
+        tuple(sorted(topic.subscribers)),
+        PARTITIONS,
+        events,
+        tuple(sorted(topic.readers)),
     )

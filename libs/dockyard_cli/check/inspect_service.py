@@ -100,6 +100,7 @@ def _check_startup(service: Service[Any]) -> list[CheckFinding]:
     try:
         service.registry.check_personal_data()
         service.registry.complete_choreographies()
+        service.registry.check_histories()
         service.registry.resolve_backlogs()
     except (StartupError, TypeError) as error:
         return [CheckFinding(f"{service.name}: startup", str(error))]

@@ -64,6 +64,7 @@ def find_broken_references(
     for name, service_references in references.items():
         yield from _check_clients(system, name, service_references)
         yield from _check_sagas(system, name, contracts)
+        yield from _check_followed_topics(system, name, contracts)
 
     choreographies = {
         name: item
@@ -73,7 +74,11 @@ def find_broken_references(
 
     for name, topic in contracts.topics.items():
         if name not in choreographies:  # A choreography's topic has its name and its members.
-            roles = {"publisher": topic.publishers, "subscriber": topic.subscribers}
+            roles = {
+                "publisher": topic.publishers,
+                "subscriber": topic.subscribers,
+                "reader": topic.readers,
+            }
             yield from _check_members(system, f"topic {name}", roles)
 
     for name, members in choreographies.items():
@@ -123,6 +128,30 @@ def _check_sagas(system: System, name: str, contracts: SystemContracts) -> Itera
                 and action not in contracts.services[participant].actions
             ):
                 yield _describe_missing_action(subject, participant, action)
+
+
+def _check_followed_topics(
+    system: System, name: str, contracts: SystemContracts
+) -> Iterator[CheckFinding]:
+    """Yield a finding for each projection that could never read its topic's history."""
+    for projection, topic in contracts.services[name].followed_topics.items():
+        subject = f"{name}: projection {projection}"
+        (publisher,) = contracts.topics[topic].publishers
+        if publisher not in contracts.services:
+            continue
+
+        if publisher not in system.services[name].follows:
+            yield CheckFinding(
+                subject,
+                f"it reads the history of {topic}, but lacks the address of {publisher}",
+                f'add "{publisher}" to the `follows` of {name} in dockyard.toml',
+            )
+        if topic not in contracts.services[publisher].histories:
+            yield CheckFinding(
+                subject,
+                f"it reads the history of {topic}, which {publisher} does not offer",
+                f"declare it with `service.history` in a module that {publisher} imports at startup",
+            )
 
 
 def _check_members(

@@ -158,7 +158,7 @@ def lay_out(system: System, services: Mapping[str, ServiceHealth], *, has_button
     calls = tuple(
         Call(name, peer)
         for name in names
-        for peer in dict.fromkeys(system.services[name].peers + system.services[name].http_peers)
+        for peer in system.services[name].callees
         if peer in services and peer != name
     )
     drawings = [_draw(arrangement, services, has_buttons) for arrangement in arrange(names, calls)]

@@ -58,7 +58,8 @@ class DeployedService:
     Attributes:
         spec: Its entry in `dockyard.toml`.
         callers: The names of the services that may send it commands.
-        grpc_peers: The services whose internal gRPC port it calls.
+        peers: The services whose internal gRPC port is in its setting `PEERS`.
+        grpc_peers: The services whose internal gRPC port it calls, also for their histories.
         grpc_clients: The services that call its internal gRPC port.
         http_peers: The services whose REST port it calls.
         http_callers: The services that call its REST port.
@@ -67,6 +68,7 @@ class DeployedService:
 
     spec: ServiceSpec
     callers: Sequence[str]
+    peers: Sequence[str]
     grpc_peers: Sequence[ServiceSpec]
     grpc_clients: Sequence[ServiceSpec]
     http_peers: Sequence[ServiceSpec]
@@ -132,16 +134,18 @@ class DeployedService:
         """
         configured_hosts = split_list(self.setting("allowed_hosts"))
         allowed_hosts = ("localhost", "127.0.0.1", *hosts, *configured_hosts)
-        grpc_addresses = {
+        addresses = {
             peer.name: f"{peer.host_name}-grpc:{peer.internal_grpc_port}"
             for peer in self.grpc_peers
         }
+        grpc_addresses = {name: addresses[name] for name in addresses if name in self.peers}
 
         settings = {
             "host": "0.0.0.0",  # noqa: S104  (inside a container)
             **{port: getattr(self.spec, port) for port in PORT_SETTINGS},
             "allowed_hosts": ",".join(dict.fromkeys(filter(None, allowed_hosts))),
             "peers": {**grpc_addresses, **http_urls, **self.spec.external_peers},
+            "follows": {name: addresses[name] for name in self.spec.follows},
             "callers": [*self.callers],
             **{f"{name}_file": f"/secrets/{name}" for name in secrets},
         }
@@ -188,12 +192,14 @@ class Deployment:
         _check_deployable(system)
 
         secrets = system.load_plugin().generate_secrets()
+        called = {spec.name: {*system.grpc_peers(spec.name), *spec.follows} for spec in specs}
         services = [
             DeployedService(
                 spec,
                 callers=system.callers(spec.name),
-                grpc_peers=[peer for peer in specs if peer.name in system.grpc_peers(spec.name)],
-                grpc_clients=[peer for peer in specs if spec.name in system.grpc_peers(peer.name)],
+                peers=system.grpc_peers(spec.name),
+                grpc_peers=[peer for peer in specs if peer.name in called[spec.name]],
+                grpc_clients=[peer for peer in specs if spec.name in called[peer.name]],
                 http_peers=[peer for peer in specs if peer.name in spec.http_peers],
                 http_callers=[peer for peer in specs if spec.name in peer.http_peers],
                 secrets=[
@@ -343,7 +349,9 @@ def _check_deployable(system: System) -> None:
             raise SystemFileError(
                 f"{where}: the deployment files cannot have a service of this name: choose another"
             )
-        if spec.deploy.simulates and (spec.peers or system.callers(spec.name)):
+        is_followed = any(spec.name in other.follows for other in system.services.values())
+        uses_grpc = spec.peers or spec.follows or is_followed or system.callers(spec.name)
+        if spec.deploy.simulates and uses_grpc:
             raise SystemFileError(
                 f"{where}: a service with `simulates` is absent from production, so it can only call and be called "
                 "through `http_peers`"
@@ -387,7 +395,7 @@ def _take_port(preferred: int, taken: set[int]) -> int:
 def _networks(system: System, specs: Sequence[ServiceSpec]) -> dict[str, frozenset[str]]:
     networks: dict[str, frozenset[str]] = {}
     for spec in specs:
-        for peer in (*spec.peers, *spec.http_peers):
+        for peer in spec.callees:
             name = f"{spec.host_name}-{system.services[peer].host_name}"
             pair = frozenset((spec.name, peer))
             if pair not in networks.values() and networks.setdefault(name, pair) != pair:

@@ -446,10 +446,7 @@ class LocalPlatform(TokenSource):
 
 def _list_wiring(system: System) -> set[tuple[str, bool, frozenset[str]]]:
     services = system.services.values()
-    return {
-        (service.name, service.is_embedded, frozenset(service.peers + service.http_peers))
-        for service in services
-    }
+    return {(service.name, service.is_embedded, frozenset(service.callees)) for service in services}
 
 
 @contextmanager

@@ -108,6 +108,7 @@ def service_environ(
     }
     access = {
         "peers": peers,
+        "follows": {name: _grpc_target(name, processes) for name in service.follows},
         "callers": [*system.callers(service.name), *persistent.extra_callers],
         "peer_secrets": persistent.peer_secrets.get(service.name),
         "auth_development_key": persistent.development_public_key,

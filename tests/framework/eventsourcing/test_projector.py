@@ -13,8 +13,8 @@ from dockyard.clock import SystemClock, wait_for_event
 from dockyard.db.connection import Connection
 from dockyard.db.database import Database
 from dockyard.errors import InvalidRequestError, UnavailableError
-from dockyard.eventsourcing import checkpoint
 from dockyard.eventsourcing import projector as projection
+from dockyard.eventsourcing import sources
 from dockyard.eventsourcing.projector import Projector
 from dockyard.eventsourcing.store import StoredEvent
 from dockyard.telemetry import metrics, names
@@ -53,7 +53,7 @@ class SampleProjection:
         self.projector = Projector(
             database,
             "shown",
-            ["Trip"],
+            sources.OwnEvents(["Trip"]),
             self.apply,
             SystemClock(),
             lambda: is_leader,
@@ -137,7 +137,13 @@ async def test_a_follower_reports_no_lag_while_the_leader_keeps_up(
 ) -> None:
     clock = ManualClock()
     follower = Projector(
-        database, "shown", ["Trip"], sample.apply, clock, lambda: False, quarantine=True
+        database,
+        "shown",
+        sources.OwnEvents(["Trip"]),
+        sample.apply,
+        clock,
+        lambda: False,
+        quarantine=True,
     )
     await append_events(database, "a")
     await follower.step()
@@ -155,7 +161,7 @@ async def test_a_follower_reports_no_lag_while_the_leader_keeps_up(
 async def test_a_follower_that_takes_over_drains_the_backlog(
     database: Database, sample: SampleProjection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(checkpoint, "MAX_BATCH_SIZE", 1)
+    monkeypatch.setattr(sources, "MAX_BATCH_SIZE", 1)
     monkeypatch.setattr(projection, "IDLE_POLL_INTERVAL_SECONDS", 10 * WAIT_TIMEOUT_SECONDS)
     follower = SampleProjection(database, is_leader=False)
     for stream_id in "abc":
@@ -338,7 +344,7 @@ async def test_wait_for_returns_when_the_position_is_reached(
         running.cancel()
     assert await sample.rows() == ["a 1"]
     with pytest.raises(InvalidRequestError) as raised:
-        await sample.projector.wait_for(2, 0.01)
+        await sample.projector.check_position(2, 1)
     assert raised.value.code == "position-invalid"
 
 

@@ -13,7 +13,7 @@ from sqlalchemy import MetaData, func, insert, select
 from dockyard import ConflictError, RecordedEvent
 from dockyard.db import Connection
 from dockyard.db.schema import migrate
-from dockyard.eventsourcing import checkpoint
+from dockyard.eventsourcing import sources
 from dockyard.eventsourcing.projection import Projection, for_each_batch
 from dockyard.eventsourcing.rebuild import (
     AFTER_BATCH,
@@ -37,7 +37,7 @@ BATCH_SIZE = 7
 
 @pytest.fixture(autouse=True)
 def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(checkpoint, "MAX_BATCH_SIZE", BATCH_SIZE)
+    monkeypatch.setattr(sources, "MAX_BATCH_SIZE", BATCH_SIZE)
 
 
 @asynccontextmanager
@@ -77,7 +77,7 @@ async def test_rebuild_under_concurrent_writes_matches_the_events_and_does_not_d
 
 
 def _rebuild_until_killed(url: str, failpoint: str) -> None:
-    checkpoint.MAX_BATCH_SIZE = BATCH_SIZE
+    sources.MAX_BATCH_SIZE = BATCH_SIZE
     failpoints.arm(failpoint)
 
     async def run() -> None:
@@ -271,7 +271,7 @@ async def test_admin_api_lists_and_rebuilds_projections(
         listed = (await admin.get("/v1/projections")).json()["projections"]
         assert ([item["name"] for item in listed], listed[0]) == (
             ["trip_view", "counts"],
-            {"name": "trip_view", "stopped_at": None, **progress},
+            {"name": "trip_view", "publisher": None, "stopped_at": None, **progress},
         )
         admin.headers["Idempotency-Key"] = "a-key"
         assert (await admin.post("/v1/projections/counts/rebuild")).status_code == 403

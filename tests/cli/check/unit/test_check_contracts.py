@@ -406,3 +406,39 @@ def test_a_new_version_of_an_event_keeps_its_marks() -> None:
     first, unmarked = aggregate(marked(Personal())), aggregate(versioned(marked(), 2))
     assert "keep the mark" in find_incompatible(first, unmarked)
     assert find_incompatible(first, aggregate(versioned(marked(Personal()), 2))) == ""
+
+
+class Journey(Aggregate, events=[TRIP]):
+    def apply(self, event: object) -> None: ...
+
+
+def history(*messages: type, version: int = 1) -> Declare:
+    def declare(service: Service[Any]) -> None:
+        topic = Topic(
+            "trips", events=messages, publishers=["trips"], subscribers=[], readers=["hotels"]
+        )
+        service.history(topic, of=Journey, version=version)(lambda _id, _event: None)
+
+    return declare
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "gain"),
+    [
+        ([TRIP], [WITH_OPTIONAL], "the message Trip gains the field note"),
+        ([TRIP], [TRIP, trip(name="Ended")], "it gains the message Ended"),
+        (
+            [trip(("legs", list[TRIP]), name="Tour")],
+            [trip(("legs", list[WITH_OPTIONAL]), name="Tour")],
+            "the message Tour gains the field legs.note",
+        ),
+    ],
+    ids=["field", "type", "nested field"],
+)
+def test_a_history_whose_messages_gain_something_needs_a_new_version(
+    before: list[type], after: list[type], gain: str
+) -> None:
+    problem = find_incompatible(history(*before), history(*after))
+
+    assert gain in problem and "pass `version=2`" in problem
+    assert not find_incompatible(history(*before), history(*after, version=2))

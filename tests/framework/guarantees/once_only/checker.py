@@ -19,7 +19,7 @@ from tests.framework.guarantees.once_only.shapes import (
 
 PHASES = {"do", "undo", "try", "confirm", "cancel"}
 FLOW_EFFECTS = {"do", "on_abort", "undo", "on_failure", "on_success"}
-ANNOUNCEMENT_EFFECTS = {"command", "timer", "subscriber", "projection", *FLOW_EFFECTS}
+ANNOUNCEMENT_EFFECTS = {"command", "timer", "subscriber", "projection", "reader", *FLOW_EFFECTS}
 # Why a saga may compensate. Any other code is that of a bug.
 FAILURE_CODES = {"as-ordered", "aborted", "hold-expired", "unavailable", "in-doubt"}
 # The steps of the saga `chain` and of the choreography `chained`.

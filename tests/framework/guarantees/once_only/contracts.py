@@ -95,6 +95,9 @@ NOTICES, BATCHES, DELIVERIES = (
     for name in ("notices", "batches", "deliveries")
 )
 ENTRIES = Topic("entries", events=[Entry], publishers=["desk"], subscribers=["depot"])
+ANNOUNCEMENTS = Topic(
+    "announcements", events=[Announced], publishers=["desk"], subscribers=[], readers=["depot"]
+)
 DISPATCH = Action("depot", "dispatch", request=Stored)
 # The second step is always unavailable, so the deadline aborts each of these flows.
 STALLING = Choreography(

@@ -61,7 +61,9 @@ SCHEMA = """
     CREATE TABLE counters (name text PRIMARY KEY, value int);
     INSERT INTO counters VALUES ('shared', 0);
     CREATE TABLE projected (at timestamptz DEFAULT clock_timestamp(), id text);
-    CREATE VIEW all_effects AS TABLE effects UNION ALL SELECT at, id, '', 'projection' FROM projected;
+    CREATE TABLE followed (LIKE projected INCLUDING ALL);
+    CREATE VIEW all_effects AS TABLE effects UNION ALL SELECT at, id, '', 'projection' FROM projected
+                                             UNION ALL SELECT at, id, '', 'reader' FROM followed;
     CREATE TABLE commits (at timestamptz, id text, decision text, status text);
     CREATE INDEX ON commits (id);
     CREATE FUNCTION record_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN

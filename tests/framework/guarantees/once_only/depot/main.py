@@ -5,18 +5,27 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
 
-from sqlalchemy import text
+from sqlalchemy import Column, MetaData, Table, Text, text
+from sqlalchemy.ext.asyncio import AsyncSession
 
-from dockyard import ExternalCall, PendingError, Service, Transaction, UnavailableError
+from dockyard import (
+    ExternalCall,
+    PendingError,
+    RecordedEvent,
+    Service,
+    Transaction,
+    UnavailableError,
+)
 from dockyard.choreography import ChoreographyStep
 from dockyard.messaging import Delivery
 from dockyard.process import failpoints
 from tests.framework.guarantees.once_only import contracts
-from tests.framework.guarantees.once_only.behaviours import behave, is_kept_pending
+from tests.framework.guarantees.once_only.behaviours import IS_DIRECTED, behave, is_kept_pending
 from tests.framework.guarantees.once_only.contracts import (
     CALL_TIMEOUT_SECONDS,
     GROUP_COMMIT,
     STORE,
+    Counter,
     Entry,
     Work,
     accept,
@@ -204,3 +213,17 @@ if contracts.HAS_ALL_TOPICS:
         service.subscribe_batch(contracts.ENTRIES, Entry)(enter_batch)
     else:
         service.subscribe(contracts.ENTRIES, Entry)(enter)
+
+
+followed = Table("followed", MetaData(), Column("id", Text))
+
+
+async def follow_announcements(session: AsyncSession, event: RecordedEvent) -> None:
+    (await session.get_one(Counter, "shared")).value += 1
+    await session.execute(followed.insert().values(id=event.aggregate_id))
+
+
+# The directed cases count each effect of their work, and this projection has no behaviour of its own.
+if not IS_DIRECTED:
+    tables = [followed, Counter.metadata.tables["counters"]]
+    service.projection(of=contracts.ANNOUNCEMENTS, tables=tables)(follow_announcements)

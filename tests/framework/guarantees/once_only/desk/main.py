@@ -237,6 +237,8 @@ async def on_success(tx: Transaction, event: contracts.Stored) -> None:
 stalling.on_abort(on_abort)
 stalling.on_failure(on_failure)
 
+service.history(contracts.ANNOUNCEMENTS, of=Announcement)(lambda _id, event: event)
+
 projected = Table("projected", MetaData(), Column("id", Text))
 
 
