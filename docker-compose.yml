@@ -115,6 +115,8 @@ services:
       - shipping-owner-secrets:/secrets/shipping-owner
       - cart-secrets:/secrets/cart
       - cart-owner-secrets:/secrets/cart-owner
+      - reports-secrets:/secrets/reports
+      - reports-owner-secrets:/secrets/reports-owner
       - psp-secrets:/secrets/psp
       - psp-owner-secrets:/secrets/psp-owner
       - postgres-secrets:/secrets/postgres
@@ -139,7 +141,7 @@ services:
     command:
       - postgres
       - --listen_addresses=*
-      - --max_connections=224
+      - --max_connections=258
       # Two-phase commit needs one per participant for each transaction in flight.
       - --max_prepared_transactions=256
       - --log_error_verbosity=terse
@@ -173,7 +175,7 @@ services:
       test: [CMD, pg_isready, --quiet, --host=127.0.0.1, --username=postgres]
       interval: 3s
     volumes: ["postgres-data:/var/lib/postgresql/data", "postgres-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, psp-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
 
   redis:
     image: ${REDIS_IMAGE:-docker.io/library/redis:7.2-bookworm}
@@ -250,6 +252,7 @@ services:
       order-payment: {aliases: [order-grpc]}
       order-shipping: {aliases: [order-grpc]}
       cart-order: {aliases: [order-http]}
+      reports-order: {aliases: [order-grpc]}
 
   order-2:
     <<: *order-replica
@@ -261,6 +264,7 @@ services:
       order-payment: {aliases: [order-grpc]}
       order-shipping: {aliases: [order-grpc]}
       cart-order: {aliases: [order-http]}
+      reports-order: {aliases: [order-grpc]}
 
   payment-schema:
     <<: *migration
@@ -458,6 +462,50 @@ services:
       cart-data: {aliases: [cart-2-admin, cart-public]}
       cart-order:
 
+  reports-schema:
+    <<: *migration
+    command: [reports, migrate]
+    environment:
+      DOCKYARD_REPORTS_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_REPORTS_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["reports-secrets:/secrets:ro", "reports-owner-secrets:/owner:ro"]
+    mem_limit: 256m
+    networks: [reports-data]
+
+  reports: &reports-replica
+    <<: *service
+    command: [reports]
+    environment:
+      <<: *tracing
+      DOCKYARD_REPORTS_HOST: '0.0.0.0'
+      DOCKYARD_REPORTS_HTTP_PORT: 8106
+      DOCKYARD_REPORTS_ADMIN_HTTP_PORT: 8126
+      DOCKYARD_REPORTS_GRPC_PORT: 9106
+      DOCKYARD_REPORTS_INTERNAL_GRPC_PORT: 9116
+      DOCKYARD_REPORTS_ALLOWED_HOSTS: localhost,127.0.0.1,reports,reports-admin,reports-2,reports-2-admin
+      DOCKYARD_REPORTS_FOLLOWS: '{"order": "order-grpc:9111"}'
+      DOCKYARD_REPORTS_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_REPORTS_PEER_SECRETS_FILE: /secrets/peer_secrets
+      DOCKYARD_REPORTS_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
+      DOCKYARD_REPORTS_FORWARDED_ALLOW_IPS: '*'
+    mem_limit: 256m
+    depends_on:
+      reports-schema: {condition: service_completed_successfully}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, /opt/dockyard/readiness_probe.py, "8106"]}
+    volumes: ["reports-secrets:/secrets:ro"]
+    networks:
+      front:
+      reports-data: {aliases: [reports-admin, reports-public]}
+      reports-order:
+
+  reports-2:
+    <<: *reports-replica
+    profiles: [replicas]
+    networks:
+      front:
+      reports-data: {aliases: [reports-2-admin, reports-public]}
+      reports-order:
+
   psp-schema:
     <<: *migration
     command: [psp, migrate]
@@ -521,8 +569,10 @@ services:
       - "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}04:9104"
       - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}05:8105"
       - "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}05:9105"
+      - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}06:8106"
+      - "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}06:9106"
       - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09:8109"
-    networks: [front, order-data, payment-data, inventory-data, shipping-data, cart-data, psp-data]
+    networks: [front, order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
 
   # The CLI, inside the services' networks: `docker compose run --rm dockyard audit`.
 
@@ -534,7 +584,7 @@ services:
       DOCKYARD_CONSOLE_URL: http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}00
       DOCKYARD_CONSOLE_JAEGER_URL: http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86
     volumes: ["tools-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, psp-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
 
   # The web console. The development key in the CLI's target file enables its playground and its audit.
 
@@ -546,19 +596,20 @@ services:
       <<: *cli-settings
       DOCKYARD_CONSOLE_HOST: 0.0.0.0
       DOCKYARD_CONSOLE_PORT: 8100
-      DOCKYARD_CONSOLE_ADMIN_URLS: '{"cart":["http://cart-admin:8125","http://cart-2-admin:8125"],"inventory":["http://inventory-admin:8123","http://inventory-2-admin:8123"],"order":["http://order-admin:8121","http://order-2-admin:8121"],"payment":["http://payment-admin:8122","http://payment-2-admin:8122"],"psp":["http://psp-admin:8129"],"shipping":["http://shipping-admin:8124","http://shipping-2-admin:8124"]}'
+      DOCKYARD_CONSOLE_ADMIN_URLS: '{"cart":["http://cart-admin:8125","http://cart-2-admin:8125"],"inventory":["http://inventory-admin:8123","http://inventory-2-admin:8123"],"order":["http://order-admin:8121","http://order-2-admin:8121"],"payment":["http://payment-admin:8122","http://payment-2-admin:8122"],"psp":["http://psp-admin:8129"],"reports":["http://reports-admin:8126","http://reports-2-admin:8126"],"shipping":["http://shipping-admin:8124","http://shipping-2-admin:8124"]}'
       DOCKYARD_CONSOLE_PUBLIC_URLS: >-
         {"order": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01",
         "payment": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}02",
         "inventory": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}03",
         "shipping": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}04",
         "cart": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}05",
+        "reports": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}06",
         "psp": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09"}
     mem_limit: 512m
     depends_on: {secrets: {condition: service_completed_successfully}}
     healthcheck: {<<: *healthy, test: [CMD, python, -IS, /opt/dockyard/readiness_probe.py, "8100"]}
     volumes: ["tools-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, psp-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
 
   # Loads the sample data, prints what to try next, and exits. DOCKYARD_SEED_REPLICAS=0 skips it.
 
@@ -583,9 +634,10 @@ services:
       inventory: {condition: service_healthy}
       shipping: {condition: service_healthy}
       cart: {condition: service_healthy}
+      reports: {condition: service_healthy}
       psp: {condition: service_healthy}
     volumes: ["tools-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data]
 
   # Idles. Its dependencies make `docker compose up --detach` return only when the system is ready, and fail otherwise.
   # It must keep running, because `up --wait` reports a job that exits with no dependents as an error.
@@ -616,6 +668,7 @@ services:
       inventory-data: {aliases: [jaeger-otlp]}
       shipping-data: {aliases: [jaeger-otlp]}
       cart-data: {aliases: [jaeger-otlp]}
+      reports-data: {aliases: [jaeger-otlp]}
       psp-data: {aliases: [jaeger-otlp]}
       observers: {aliases: [jaeger-otlp, jaeger-http]}
 
@@ -631,7 +684,7 @@ services:
     mem_limit: 512m
     depends_on: {config-files: {condition: service_completed_successfully}}
     volumes: ["observability-config:/etc/dockyard:ro"]
-    networks: [observers, order-data, payment-data, inventory-data, shipping-data, cart-data, psp-data]
+    networks: [observers, order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
 
   prometheus:
     <<: *server
@@ -655,6 +708,7 @@ services:
       inventory-data:
       shipping-data:
       cart-data:
+      reports-data:
       psp-data:
       observers: {aliases: [prometheus-http]}
 
@@ -688,12 +742,14 @@ networks:
   inventory-data: {internal: true}
   shipping-data: {internal: true}
   cart-data: {internal: true}
+  reports-data: {internal: true}
   psp-data: {internal: true}
   order-inventory: {internal: true}
   order-payment: {internal: true}
   order-shipping: {internal: true}
   payment-psp: {internal: true}
   cart-order: {internal: true}
+  reports-order: {internal: true}
   observers: {internal: true}
   # Publishes ports on the host, and lets the services call outside systems. Containers cannot reach each other through it.
   front:
@@ -715,6 +771,8 @@ volumes:
   shipping-owner-secrets:
   cart-secrets:
   cart-owner-secrets:
+  reports-secrets:
+  reports-owner-secrets:
   psp-secrets:
   psp-owner-secrets:
   postgres-secrets:

@@ -19,4 +19,6 @@ services:
   shipping-2: *instrumented
   cart: *instrumented
   cart-2: *instrumented
+  reports: *instrumented
+  reports-2: *instrumented
   psp: *instrumented

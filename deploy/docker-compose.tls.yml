@@ -32,6 +32,10 @@ services:
     environment: {DOCKYARD_CART_TLS_DIRECTORY: /secrets/tls}
   cart-2:
     environment: {DOCKYARD_CART_TLS_DIRECTORY: /secrets/tls}
+  reports:
+    environment: {DOCKYARD_REPORTS_TLS_DIRECTORY: /secrets/tls}
+  reports-2:
+    environment: {DOCKYARD_REPORTS_TLS_DIRECTORY: /secrets/tls}
   psp:
     environment: {DOCKYARD_PSP_TLS_DIRECTORY: /secrets/tls}
   gateway:

@@ -47,6 +47,7 @@ groups:
               or absent(up{job="dockyard", service="inventory"})
               or absent(up{job="dockyard", service="shipping"})
               or absent(up{job="dockyard", service="cart"})
+              or absent(up{job="dockyard", service="reports"})
             )
         for: 1m
         labels: {severity: page}

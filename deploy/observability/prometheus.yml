@@ -41,6 +41,12 @@ scrape_configs:
     relabel_configs:
       - {target_label: job, replacement: dockyard}
       - {target_label: service, replacement: cart}
+  - job_name: dockyard-reports
+    dns_sd_configs:
+      - {names: [reports-public], type: A, port: 8126, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: reports}
   - job_name: dockyard-psp
     dns_sd_configs:
       - {names: [psp-public], type: A, port: 8129, refresh_interval: 5s}

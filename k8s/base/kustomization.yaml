@@ -13,6 +13,7 @@ resources:
   - inventory.yaml
   - shipping.yaml
   - cart.yaml
+  - reports.yaml
 configMapGenerator:
   - name: order
     literals:
@@ -96,3 +97,16 @@ configMapGenerator:
       - DOCKYARD_CART_PEER_SECRETS_FILE=/secrets/peer_secrets
       - DOCKYARD_CART_SHUTDOWN_DELAY_SECONDS=5
       - DOCKYARD_CART_DRAIN_SECONDS=10
+  - name: reports
+    literals:
+      - DOCKYARD_REPORTS_HOST=0.0.0.0
+      - DOCKYARD_REPORTS_HTTP_PORT=8106
+      - DOCKYARD_REPORTS_ADMIN_HTTP_PORT=8126
+      - DOCKYARD_REPORTS_GRPC_PORT=9106
+      - DOCKYARD_REPORTS_INTERNAL_GRPC_PORT=9116
+      - DOCKYARD_REPORTS_ALLOWED_HOSTS=localhost,127.0.0.1,reports,reports-admin,reports.dockyard,reports-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,reports.example.com
+      - 'DOCKYARD_REPORTS_FOLLOWS={"order": "order-grpc:9111"}'
+      - DOCKYARD_REPORTS_DATABASE_URL_FILE=/secrets/database_url
+      - DOCKYARD_REPORTS_PEER_SECRETS_FILE=/secrets/peer_secrets
+      - DOCKYARD_REPORTS_SHUTDOWN_DELAY_SECONDS=5
+      - DOCKYARD_REPORTS_DRAIN_SECONDS=10

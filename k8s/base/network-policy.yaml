@@ -30,7 +30,7 @@ spec:
   ingress:
     - from:
         - podSelector:
-            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [payment, inventory, shipping]}]
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [payment, inventory, shipping, reports]}]
       ports: [{port: 9111}]
     - from:
         - podSelector:
@@ -103,17 +103,28 @@ spec:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports: [{port: 8101}]
 ---
+# The peers of reports. gRPC is allowed both ways, because a participant queries its coordinator for outcomes.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: reports}
+spec:
+  podSelector: {matchLabels: {app.kubernetes.io/name: reports}}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
+      ports: [{port: 9111}]
+---
 # Namespaces labelled dockyard=callers, such as that of an ingress controller, may reach the public ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: callers}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports]}]
   policyTypes: [Ingress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: callers}}}]
-      ports: [{port: 8101}, {port: 9101}, {port: 8102}, {port: 9102}, {port: 8103}, {port: 9103}, {port: 8104}, {port: 9104}, {port: 8105}, {port: 9105}]
+      ports: [{port: 8101}, {port: 9101}, {port: 8102}, {port: 9102}, {port: 8103}, {port: 9103}, {port: 8104}, {port: 9104}, {port: 8105}, {port: 9105}, {port: 8106}, {port: 9106}]
 ---
 # Namespaces labelled dockyard=operators may reach the admin ports.
 apiVersion: networking.k8s.io/v1
@@ -121,11 +132,11 @@ kind: NetworkPolicy
 metadata: {name: operators}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports]}]
   policyTypes: [Ingress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: operators}}}]
-      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}]
+      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8126}]
 ---
 # Namespaces labelled dockyard=observers may scrape metrics and receive spans.
 apiVersion: networking.k8s.io/v1
@@ -136,7 +147,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: observers}}}]
-      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8129}]
+      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8126}, {port: 8129}]
   egress:
     - to: [{namespaceSelector: {matchLabels: {dockyard: observers}}}]
       ports: [{port: 4317}]

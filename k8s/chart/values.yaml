@@ -292,6 +292,41 @@ services:
       DOCKYARD_CART_SHUTDOWN_DELAY_SECONDS: "5"
       DOCKYARD_CART_DRAIN_SECONDS: "10"
     developmentEnv: {}
+  reports:
+    existingSecret: "reports-secrets"
+    existingOwnerSecret: "reports-owner-secrets"
+    hosts: ["reports.example.com"]
+    grpcHosts: []
+    cpu: "50m"
+    memory: "256Mi"
+    migrationCpu: "100m"
+    migrationMemory: "256Mi"
+    settings: {}
+    package: "reports"
+    envPrefix: "DOCKYARD_REPORTS_"
+    simulator: false
+    participant: false
+    usesRedis: false
+    usesSharedAuth: true
+    hasExternalPeers: false
+    ports:
+      http: 8106
+      grpc: 9106
+      internalGrpc: 9116
+      adminHttp: 8126
+    env:
+      DOCKYARD_REPORTS_HOST: "0.0.0.0"
+      DOCKYARD_REPORTS_HTTP_PORT: "8106"
+      DOCKYARD_REPORTS_ADMIN_HTTP_PORT: "8126"
+      DOCKYARD_REPORTS_GRPC_PORT: "9106"
+      DOCKYARD_REPORTS_INTERNAL_GRPC_PORT: "9116"
+      DOCKYARD_REPORTS_ALLOWED_HOSTS: "localhost,127.0.0.1,reports,reports-admin"
+      DOCKYARD_REPORTS_FOLLOWS: "{\"order\": \"order-grpc:9111\"}"
+      DOCKYARD_REPORTS_DATABASE_URL_FILE: "/secrets/database_url"
+      DOCKYARD_REPORTS_PEER_SECRETS_FILE: "/secrets/peer_secrets"
+      DOCKYARD_REPORTS_SHUTDOWN_DELAY_SECONDS: "5"
+      DOCKYARD_REPORTS_DRAIN_SECONDS: "10"
+    developmentEnv: {}
   psp:
     existingSecret: "psp-secrets"
     existingOwnerSecret: "psp-owner-secrets"

@@ -22,8 +22,8 @@ spec:
       # Promote a standby only if it is known to have every acknowledged commit.
       failoverQuorum: true
     parameters:
-      # 17 for each replica: five services with four replicas and one more during a rollout, and 20 spare.
-      max_connections: "445"
+      # 17 for each replica: six services with four replicas and one more during a rollout, and 20 spare.
+      max_connections: "530"
       # Two-phase commit needs one per participant for each transaction in flight.
       max_prepared_transactions: "256"
       # The details of an error quote rows, which may hold personal data.

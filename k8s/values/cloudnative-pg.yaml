@@ -24,3 +24,4 @@ services:
   payment: {hosts: [payment.example.com]}
   shipping: {hosts: [shipping.example.com]}
   cart: {hosts: [cart.example.com]}
+  reports: {hosts: [reports.example.com]}

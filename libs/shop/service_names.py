@@ -8,4 +8,4 @@ __all__ = ["CHECKOUT_SERVICES", "MESSAGING_SERVICES", "PARTICIPANTS", "SERVICE_N
 MESSAGING_SERVICES = ("order", *PARTICIPANTS)
 # The services that an order passes through. Each one comes after the services that it sends commands to.
 CHECKOUT_SERVICES = ("psp", *PARTICIPANTS, "order")
-SERVICE_NAMES = (*CHECKOUT_SERVICES, "cart")
+SERVICE_NAMES = (*CHECKOUT_SERVICES, "cart", "reports")

@@ -28,4 +28,6 @@ ORDERS = Topic(
     publishers=["order"],
     # Shipping releases the parcels of confirmed orders.
     subscribers=["shipping", *(["order"] if HAS_KAFKA else [])],
+    # A reader gets all past orders too.
+    readers=["reports"],
 )

@@ -5,7 +5,6 @@ from typing import Annotated, Any, Literal
 
 from pydantic import ConfigDict, Field
 
-from dockyard import InvalidRequestError
 from dockyard.admin import TimelineEntryKind
 from dockyard.http import RequestBody, ResponseBody
 from order.domain import COORDINATIONS, MAX_LINES, MAX_QUANTITY, ORCHESTRATED, OrderStatus
@@ -14,7 +13,6 @@ from shop.schemas import AddressIn, MoneyOut
 
 # Versions are stored as 32-bit integers, and event positions in 48 bits.
 MAX_VERSION = 2**31 - 1
-MAX_POSITION_DIGITS = 15
 # Every database and protocol supports the years between these.
 MIN_YEAR = 1970
 MAX_YEAR = 9999
@@ -197,24 +195,6 @@ class ProductAvailabilityOut(ResponseBody):
 class ProductPageOut(ResponseBody):
     products: list[ProductAvailabilityOut]
     next_page_token: str
-
-
-def parse_position(value: str) -> int:
-    """Return the event position that a client has sent, or 0 for an empty string. Raises `InvalidRequestError`."""
-    if not value:
-        return 0
-
-    if not (value.isascii() and value.isdecimal() and len(value) <= MAX_POSITION_DIGITS):
-        raise invalid_position_error(value)
-    return int(value)
-
-
-def invalid_position_error(value: str) -> InvalidRequestError:
-    """Return the error for a bad position in gRPC's field `after`, or in the header that REST's `after` receives."""
-    requirement = f"must be the position of an earlier response, not {value[:40]!r}"
-    return InvalidRequestError(
-        f"after {requirement}", code="position-invalid", fields={"after": requirement}
-    )
 
 
 def validate_version(version: int, field: str = "as_of") -> int:

@@ -29,7 +29,7 @@ spec:
           args:
             - postgres
             - --listen_addresses=*
-            - --max_connections=428
+            - --max_connections=496
             # Two-phase commit needs one per participant for each transaction in flight.
             - --max_prepared_transactions=256
             - --log_error_verbosity=terse
@@ -151,6 +151,8 @@ spec:
             - {name: shipping-owner, mountPath: /secrets/shipping-owner, readOnly: true}
             - {name: cart, mountPath: /secrets/cart, readOnly: true}
             - {name: cart-owner, mountPath: /secrets/cart-owner, readOnly: true}
+            - {name: reports, mountPath: /secrets/reports, readOnly: true}
+            - {name: reports-owner, mountPath: /secrets/reports-owner, readOnly: true}
             - {name: psp, mountPath: /secrets/psp, readOnly: true}
             - {name: psp-owner, mountPath: /secrets/psp-owner, readOnly: true}
             - {name: postgres, mountPath: /secrets/postgres, readOnly: true}
@@ -167,6 +169,8 @@ spec:
         - {name: shipping-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.shipping.existingOwnerSecret }}, optional: true}}
         - {name: cart, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.cart.existingSecret }}}}
         - {name: cart-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.cart.existingOwnerSecret }}, optional: true}}
+        - {name: reports, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.reports.existingSecret }}}}
+        - {name: reports-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.reports.existingOwnerSecret }}, optional: true}}
         - {name: psp, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.psp.existingSecret }}}}
         - {name: psp-owner, secret: {secretName: {{ include "dockyard.internal.quote" $.Values.services.psp.existingOwnerSecret }}, optional: true}}
         - {name: postgres, secret: {secretName: postgres-secrets}}
@@ -183,7 +187,7 @@ spec:
   ingress:
     - from:
         - podSelector:
-            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, psp, tools, console]}]
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, psp, tools, console]}]
       ports: [{port: 5432}]
 ---
 apiVersion: networking.k8s.io/v1
@@ -191,7 +195,7 @@ kind: NetworkPolicy
 metadata: {name: to-postgres}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, psp, tools, console]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, psp, tools, console]}]
   policyTypes: [Egress]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: postgres}}}]

@@ -78,6 +78,10 @@ spec:
       ports:
         - {port: 8125}
         - {port: 8105}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: reports}}}]
+      ports:
+        - {port: 8126}
+        - {port: 8106}
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: psp}}}]
       ports:
         - {port: 8129}

@@ -30,7 +30,7 @@ spec:
           args:
             - postgres
             - --listen_addresses=*
-            - --max_connections=428
+            - --max_connections=496
             # Two-phase commit needs one per participant for each transaction in flight.
             - --max_prepared_transactions=256
             - --log_error_verbosity=terse
@@ -150,6 +150,8 @@ spec:
             - {name: shipping-owner, mountPath: /secrets/shipping-owner, readOnly: true}
             - {name: cart, mountPath: /secrets/cart, readOnly: true}
             - {name: cart-owner, mountPath: /secrets/cart-owner, readOnly: true}
+            - {name: reports, mountPath: /secrets/reports, readOnly: true}
+            - {name: reports-owner, mountPath: /secrets/reports-owner, readOnly: true}
             - {name: psp, mountPath: /secrets/psp, readOnly: true}
             - {name: psp-owner, mountPath: /secrets/psp-owner, readOnly: true}
             - {name: postgres, mountPath: /secrets/postgres, readOnly: true}
@@ -166,6 +168,8 @@ spec:
         - {name: shipping-owner, secret: {secretName: shipping-owner-secrets, optional: true}}
         - {name: cart, secret: {secretName: cart-secrets}}
         - {name: cart-owner, secret: {secretName: cart-owner-secrets, optional: true}}
+        - {name: reports, secret: {secretName: reports-secrets}}
+        - {name: reports-owner, secret: {secretName: reports-owner-secrets, optional: true}}
         - {name: psp, secret: {secretName: psp-secrets}}
         - {name: psp-owner, secret: {secretName: psp-owner-secrets, optional: true}}
         - {name: postgres, secret: {secretName: postgres-secrets}}
@@ -181,7 +185,7 @@ spec:
   ingress:
     - from:
         - podSelector:
-            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, psp, tools, console]}]
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, psp, tools, console]}]
       ports: [{port: 5432}]
 ---
 apiVersion: networking.k8s.io/v1
@@ -189,7 +193,7 @@ kind: NetworkPolicy
 metadata: {name: to-postgres}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, psp, tools, console]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, psp, tools, console]}]
   policyTypes: [Egress]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: postgres}}}]

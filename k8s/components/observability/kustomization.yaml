@@ -76,6 +76,20 @@ patches:
                 env:
                   - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
+  - target: {kind: Deployment, name: reports}
+    patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: reports}
+      spec:
+        template:
+          metadata: {annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8126"}}
+          spec:
+            containers:
+              - name: service
+                env:
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
+                    valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
   - target: {kind: Deployment, name: psp}
     patch: |
       apiVersion: apps/v1

@@ -77,6 +77,20 @@ patches:
                 env: [{name: DOCKYARD_CART_TLS_DIRECTORY, value: /tls}]
                 volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
             volumes: [{name: tls, secret: {secretName: cart-tls}}]
+  - target: {kind: Deployment, name: reports}
+    patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: reports}
+      spec:
+        template:
+          metadata: {annotations: {prometheus.io/scheme: https}}
+          spec:
+            containers:
+              - name: service
+                env: [{name: DOCKYARD_REPORTS_TLS_DIRECTORY, value: /tls}]
+                volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
+            volumes: [{name: tls, secret: {secretName: reports-tls}}]
   - target: {kind: Deployment, name: psp}
     patch: |
       apiVersion: apps/v1
@@ -106,7 +120,7 @@ patches:
                 volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
             volumes: [{name: tls, secret: {secretName: tools-tls}}]
   # The gRPC ports no longer use cleartext HTTP/2 (h2c).
-  - target: {kind: Service, name: "(order|payment|inventory|shipping|cart)"}
+  - target: {kind: Service, name: "(order|payment|inventory|shipping|cart|reports)"}
     patch: "- {op: remove, path: /spec/ports/1/appProtocol}"
-  - target: {kind: Service, name: "(order|payment|inventory|shipping|cart)-grpc"}
+  - target: {kind: Service, name: "(order|payment|inventory|shipping|cart|reports)-grpc"}
     patch: "- {op: remove, path: /spec/ports/0/appProtocol}"

@@ -89,6 +89,20 @@ files:
 ---
 apiVersion: builtin
 kind: SecretGenerator
+metadata: {name: reports-secrets}
+files:
+  - secrets/reports/database_url
+  - secrets/reports/peer_secrets
+  - secrets/reports/auth_development_key
+---
+apiVersion: builtin
+kind: SecretGenerator
+metadata: {name: reports-owner-secrets}
+files:
+  - secrets/reports-owner/database_owner_url
+---
+apiVersion: builtin
+kind: SecretGenerator
 metadata: {name: psp-secrets}
 files:
   - secrets/psp/database_url

@@ -1,4 +1,4 @@
-"""The shop's guarantees as one invariant for `dockyard audit`.
+"""The shop's guarantees as invariants for `dockyard audit`.
 
 The rules read the databases through their own connections and SQL, so they share no code with the services.
 """
@@ -9,8 +9,11 @@ from functools import partial
 
 from dockyard.audit import AuditWarning, Checked, Databases, Finding, InFlight, Violation, invariant
 from shop_cli.audit.rules import RULES, FindingsAccumulator
+from shop_cli.audit.sales_checks import reports_match_orders
 from shop_cli.audit.snapshot_reader import read_records
 from shop_cli.audit.transaction_index import NAIVE
+
+__all__ = ["guarantees", "reports_match_orders"]
 
 NAIVE_WARNING = AuditWarning(
     NAIVE,

@@ -19,7 +19,6 @@ from order.read import queries
 from order.read.ownership import get_accessible_order
 from order.schemas import (
     DEFAULT_CANCEL_REASON,
-    parse_position,
     validate_timestamp,
     validate_version,
 )
@@ -36,6 +35,7 @@ from shop.order.v1 import (
     products_pb2_grpc,
 )
 from shop.orders import Address, OrderLine
+from shop.positions import parse_position
 from shop.schemas import resolve_page_size
 from shop.scopes import CUSTOMERS
 

@@ -37,18 +37,16 @@ from order.schemas import (
     OrderTimelineOut,
     ProductAvailabilityOut,
     ProductPageOut,
-    parse_position,
     validate_timestamp,
     validate_version,
 )
 from order.write.idempotency import find_placed_order
 from shop.customers import current_customer_id
 from shop.fields import CUSTOMER_ID, ID, Sku, generated_id_field, invalid_field_error
+from shop.positions import AFTER_HEADER, POSITION_HEADER, AfterPositionHeader, parse_position
 from shop.schemas import PAGE_SIZE, PageSize, PageToken
 from shop.scopes import CUSTOMERS
 
-POSITION_HEADER = "Dockyard-Position"
-AFTER_HEADER = "Dockyard-After"
 REPLAYED_HEADER = "Idempotent-Replayed"
 
 OrderId = Annotated[str, ID, generated_id_field("order_id", "an order", "ord")]
@@ -62,14 +60,6 @@ PreferHeader = Annotated[
     ),
 ]
 CustomerFilter = Annotated[str, CUSTOMER_ID.optional]
-AfterPositionHeader = Annotated[
-    str,
-    Header(
-        alias=AFTER_HEADER,
-        description=f"The `{POSITION_HEADER}` of an earlier response. The result will be at least as new.",
-        json_schema_extra={"pattern": "^[0-9]{0,15}$"},
-    ),
-]
 LastEventIdHeader = Annotated[
     int,
     Header(

@@ -23,9 +23,10 @@ from order.models import OrderRow
 from order.read.ownership import get_accessible_order, is_staff, require_access
 from order.read.projection import order_view
 from order.read.redaction import PARKED_REASON, hide_internal_details, hide_internal_message
-from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut, invalid_position_error
+from order.schemas import OrderOut, OrderPageOut, OrderTimelineOut
 from order.service import orders, service
 from shop.customers import current_customer_id
+from shop.positions import invalid_position_error
 
 
 async def get_order(order_id: str, after: int) -> tuple[OrderOut, int]:

@@ -76,6 +76,7 @@ PEAK_MEMORY_MIB = {
     "shipping": 155,
     "psp": 172,
     "cart": 149,
+    "reports": 149,
     "postgres": 581,
     "redis": 23,
 }

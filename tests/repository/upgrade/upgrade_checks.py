@@ -4,31 +4,35 @@ The release comes from Git, so the clone needs its history. A test may edit the 
 "Upgrading" in the changelog says.
 """
 
+import asyncio
 import json
 import os
 import re
 import shutil
-import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
 
+import asyncpg
+import httpx
 import pytest
 
 from dockyard_cli.local.platform import LocalPlatform
+from shop.scopes import REPORTS
 from tests.repository.architecture.source_files import ROOT
 from tests.repository.formats.compose_volumes import list_volume_names
 from tests.repository.upgrade.order_load import OrderLoad
+from tests.shop.support.clients import read_json
 from tests.shop.support.settings import MODES
 from tests.support.port_ranges import private_port_offset
 from tests.support.postgres_servers import server_directory
+from tests.support.previous_release import extract_release
 from tests.support.shop_system import SHOP
 from tests.support.temp_databases import DatabaseFactory
 from tests.support.user_shell import FEW_CRASHES, UserShell, user_shell
 
-RELEASE = "e8ce83c0"
 TODAYS_BIN = Path(sys.executable).parent
 EXAMPLE_TESTS = (
     "test_patterns.py",
@@ -58,12 +62,6 @@ def shell() -> Iterator[UserShell]:
     with user_shell() as shell:
         shell.run(f"PATH={TODAYS_BIN}:$PATH GRPC_ENABLE_FORK_SUPPORT=false")
         yield shell
-
-
-def extract_release(directory: Path, *paths: str) -> None:
-    """Write the release's files into a directory: all of them, or only those below `paths`."""
-    archive = subprocess.check_output(["git", "archive", RELEASE, *paths], cwd=ROOT)
-    subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
 
 
 def test_the_examples_of_patterns_and_guides_work(shell: UserShell) -> None:
@@ -170,7 +168,7 @@ def test_a_loaded_shop_is_replaced_replica_by_replica_without_a_failed_order(
     with load.running():
         load.wait_for_progress()
 
-        for service in SHOP.services.values():
+        for service in map(SHOP.services.__getitem__, platform.database_urls):
             url = platform.database_urls[service.name]
             owner_url = platform.database_owner_urls[service.name]
             prefix = service.env_prefix
@@ -189,4 +187,44 @@ def test_a_loaded_shop_is_replaced_replica_by_replica_without_a_failed_order(
             load.wait_for_progress()
 
     print(f"orders by mode: {dict(load.completed)}")
-    assert "no violations" in shell.run("dockyard audit --settle-seconds 120")
+    shell.run(f"cd {release}")
+    assert "no violations" in shell.run(".venv/bin/dockyard audit --settle-seconds 120")
+
+    shell.run(f".venv/bin/dockyard down; cd {ROOT}; dockyard up {options}")
+    check_that_reports_has_all_orders(shell)
+
+
+def check_that_reports_has_all_orders(shell: UserShell) -> None:
+    """Compare the new service with the order service's events, also after kills and a rebuild under load."""
+    platform = LocalPlatform.open(Path(shell.environ["DOCKYARD_HOME"]))
+
+    def compare() -> int:
+        assert "no violations" in shell.run("dockyard audit --settle-seconds 120")
+        url = f"{platform.urls['reports']}/v1/reports/daily-sales"
+        response = httpx.get(url, headers=platform.auth_headers("clerk", REPORTS), trust_env=False)
+        reported = sum(day["orders"] for day in read_json(response)["days"])
+
+        assert reported == asyncio.run(count_confirmed_orders(platform))
+        return reported
+
+    past_orders = compare()
+    assert past_orders > len(MODES)
+
+    load = OrderLoad(platform)
+    with load.running():
+        for name in ("reports", "order", "reports"):
+            load.wait_for_progress()
+            platform.wait_ready(name, not_pid=platform.kill(name))
+        shell.run("dockyard rebuild-projection sales")
+        load.wait_for_progress()
+
+    assert compare() > past_orders
+
+
+async def count_confirmed_orders(platform: LocalPlatform) -> int:
+    connection = await asyncpg.connect(platform.database_urls["order"])
+    try:
+        query = "SELECT count(*) FROM dockyard.events WHERE type = 'OrderConfirmed'"
+        return await connection.fetchval(query)
+    finally:
+        await connection.close()

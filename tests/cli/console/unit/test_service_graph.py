@@ -15,7 +15,12 @@ def test_callers_are_on_the_left_and_only_the_webhook_points_back() -> None:
     (drawing,) = lay_out(SHOP, services, has_buttons=True).drawings
 
     columns = [[node.service.name for node in column] for column in drawing.columns]
-    assert columns == [["cart"], ["order"], ["inventory", "payment", "shipping"], ["psp"]]
+    assert columns == [
+        ["cart", "reports"],
+        ["order"],
+        ["inventory", "payment", "shipping"],
+        ["psp"],
+    ]
     assert [edge.caller.name for edge in drawing.edges if edge.points_left] == ["psp"]
 
 

@@ -19,6 +19,7 @@ from shop.cart.v1 import cart_pb2
 from shop.inventory.v1 import inventory_pb2
 from shop.order.v1 import erasure_pb2, order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
+from shop.reports.v1 import reports_pb2
 from shop.shipping.v1 import shipping_pb2
 from tests.framework.with_shop.end_to_end.random_protobuf_messages import GARBAGE, random_message
 from tests.support.platform_client import full_access_headers
@@ -34,6 +35,7 @@ CONTRACTS = {
     "payment": (payment_pb2, participant_pb2),
     "shipping": (shipping_pb2, participant_pb2),
     "cart": (cart_pb2,),
+    "reports": (reports_pb2,),
 }
 INTERNAL_METHOD_PREFIXES = ("dockyard.v1.ParticipantService/", "dockyard.v1.CoordinatorService/")
 # DEADLINE_EXCEEDED is allowed because a request can specify a long wait. UNAUTHENTICATED and PERMISSION_DENIED are not,

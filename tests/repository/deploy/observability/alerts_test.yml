@@ -12,6 +12,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="payment", instance="b"}', values: "1 1 0 0 0 0 1 1"}
     alert_rule_test:
       - {alertname: ServiceDown, eval_time: 2m, exp_alerts: []}
@@ -29,6 +30,7 @@ tests:
       - {series: 'up{job="dockyard", service="payment", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1 stale"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="consumer shipping-orders"}', values: "0+60x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="consumer payment-orders"}', values: "0+60x20"}
     alert_rule_test:
@@ -53,6 +55,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'dockyard_dependency_check_age_seconds{service="order", dependency="database", instance="a"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_dependency_check_age_seconds{service="order", dependency="database", instance="b"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_dependency_check_age_seconds{service="payment", dependency="database", instance="a"}', values: "0 40 0 40 0 40 0"}
@@ -84,6 +87,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'dockyard_dependency_check_age_seconds{service="order", dependency="redis", instance="a"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_dependency_check_age_seconds{service="payment", dependency="redis", instance="a"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0+60x20"}
@@ -162,6 +166,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'dockyard_http_requests_total{service="order", route="/v1/orders", status="201"}', values: "0+90x20"}
       - {series: 'dockyard_http_requests_total{service="order", route="/v1/orders", status="500"}', values: "0+10x20"}
       - {series: 'dockyard_http_requests_total{service="psp", route="/v1/charges", status="422"}', values: "0+90x20"}
@@ -181,6 +186,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0 4 70 130 190 0"}
       - {series: 'dockyard_lag_seconds{service="order", component="projection order_view"}', values: "0 4 8 0 4 8"}
       - {series: 'dockyard_lag_seconds{service="order", component="task Relay"}', values: "0 0 40 100 160 0"}
@@ -227,6 +233,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0+60x20"}
       - {series: 'dockyard_worker_stuck_seconds{service="order", worker="handler place"}', values: "0 10 70 130 0"}
       - {series: 'dockyard_worker_stuck_seconds{service="order", worker="publishing order"}', values: "0 10 70 130 0"}

@@ -72,6 +72,7 @@ _OWN_ORDER, _OWN_ACCOUNT = Rule("owner", "staff:orders"), Rule("owner", "staff:p
 _CATALOGUE, _PAYMENTS = Rule("user", "staff:catalogue"), Rule("user", "staff:payments")
 _CARRIERS, _DISPATCH = Rule("user", "staff:carriers"), Rule("user", "staff:dispatch")
 _CUSTOMERS, _OWN_ERASURE = Rule("user", "staff:customers"), Rule("owner", "staff:customers")
+_REPORTS = Rule("user", "staff:reports")
 _ORDERS = "shop.order.v1.OrderService"
 _INVENTORY, _PAYMENT = "shop.inventory.v1.InventoryService", "shop.payment.v1.PaymentService"
 _SHIPPING = "shop.shipping.v1.ShippingService"
@@ -139,6 +140,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(
             NO_SERVICE, *_methods("dockyard.v1.ParticipantService", "Execute ExecuteBatch GetTrail")
         ),
+        "dockyard.v1.HistoryService/Read": Rule("service", services=("reports",)),
         **_allow(
             Rule("service", services=PARTICIPANTS),
             *_methods("dockyard.v1.CoordinatorService", "Resolve ListEnded ListRetained Wake"),
@@ -158,6 +160,22 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
     },
     ("cart", "admin HTTP"): _ADMIN,
     ("cart", "internal gRPC"): {**_OPEN_TOOLS, _WATCH: NO_SERVICE},
+    ("reports", "HTTP"): {
+        **_HEALTH,
+        **_allow(_REPORTS, "GET /v1/reports/daily-sales", "GET /v1/reports/best-sellers"),
+    },
+    ("reports", "gRPC"): {
+        **_GRPC_TOOLS,
+        **_allow(
+            _REPORTS, *_methods("shop.reports.v1.ReportsService", "ListDailySales ListBestSellers")
+        ),
+    },
+    ("reports", "admin HTTP"): {
+        **_ADMIN,
+        "GET /v1/projections": READER,
+        "POST /v1/projections/{name}/rebuild": OPERATOR,
+    },
+    ("reports", "internal gRPC"): {**_OPEN_TOOLS, _WATCH: NO_SERVICE},
     ("inventory", "HTTP"): {
         **_PARTICIPANT,
         **_allow(_CATALOGUE, "GET /v1/products", "GET /v1/products/{sku}", "POST /v1/products"),
