@@ -3,7 +3,7 @@
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Annotated
@@ -17,15 +17,17 @@ from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, require_file
 from dockyard_cli.user_input import parse_path
 lazy from dockyard_cli.generator.framework import Framework, VendorResult, vendor_framework
 lazy from dockyard_cli.generator.project import create_project
+lazy from dockyard_cli.generator.saga_step import SagaStepEdit, choose_caller, describe_step
 lazy from dockyard_cli.generator.service import (
     COORDINATOR,
     PARTICIPANT,
+    PLAIN,
+    READ_MODEL,
+    SUBSCRIBER,
     NewService,
-    SagaStepEdit,
     add_service,
-    choose_caller,
-    describe_step,
 )
+lazy from dockyard_cli.generator.topics import find_topic
 
 MARKDOWN_LINK = re.compile(r"\[([^]]+)\]\([^)]+\)")
 
@@ -82,7 +84,7 @@ def project(
     print_lines(result, as_json, lines)
 
 
-def service(
+def service(  # noqa: PLR0913, PLR0917  (each parameter is an option)
     name: Annotated[
         str, typer.Argument(help="Name of the service and of its package, such as loyalty.")
     ],
@@ -94,6 +96,19 @@ def service(
     ] = False,
     coordinator: Annotated[
         bool, typer.Option("--coordinator", help="Run a saga of its own.")
+    ] = False,
+    subscriber: Annotated[
+        str | None,
+        typer.Option(metavar="TOPIC", help="Handle the new events of the topic with this name."),
+    ] = None,
+    read_model: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TOPIC", help="Build a read model from the topic's past and new events."
+        ),
+    ] = None,
+    plain: Annotated[
+        bool, typer.Option("--plain", help="Serve an API of its own, with no saga and no topic.")
     ] = False,
     called_by: Annotated[
         str,
@@ -110,21 +125,30 @@ def service(
     """Add a service to the system in the current directory.
 
     Writes its models, handlers, routes, first migration and tests, adds it to dockyard.toml, and regenerates the
-    deployment files. For a participant, it prints the edits that add its step to a saga.
+    deployment files. For a participant, it prints the edits that add its step to a saga. A subscriber or a read model
+    is also added to its topic's `subscribers` or `readers`.
     """
-    if coordinator and (participant or called_by):
-        raise typer.BadParameter(
-            "--coordinator cannot be combined with --participant or --called-by"
-        )
+    choices = {
+        PARTICIPANT: participant or bool(called_by),
+        COORDINATOR: coordinator,
+        SUBSCRIBER: subscriber is not None,
+        READ_MODEL: read_model is not None,
+        PLAIN: plain,
+    }
+    role = _choose_role(choices)
 
     file = require_file()
     system = System.load(file)
-    caller = "" if coordinator else choose_caller(system, called_by)
-    guide = "" if coordinator else system.load_plugin().participant_guide
+    caller = choose_caller(system, called_by) if role == PARTICIPANT else ""
+    guide = system.load_plugin().participant_guide if role == PARTICIPANT else ""
 
-    role = COORDINATOR if coordinator else PARTICIPANT
-    files = add_service(file, NewService(name, role, grpc), caller)
-    step = None if coordinator or guide else describe_step(system, name, caller)
+    topic = None
+    if role in (SUBSCRIBER, READ_MODEL):
+        topic = find_topic(system, subscriber or read_model or "", needs_history=role == READ_MODEL)
+
+    new_service = NewService(name, role, grpc, topic)
+    files = add_service(file, new_service, caller)
+    step = describe_step(system, name, caller) if role == PARTICIPANT and not guide else None
 
     lines = [*(f"wrote {os.path.relpath(path)}" for path in files), ""]
     if guide:
@@ -133,7 +157,7 @@ def service(
             f"    {guide}",
         ]
     else:
-        lines += _describe_next_steps(name, caller, step)
+        lines += _describe_next_steps(new_service, caller, step)
     if system.embedded_names:
         lines.append(
             f"Add {name} to your deployment by hand: none is generated for a system with an embedded service."
@@ -149,9 +173,26 @@ def service(
     print_lines(result, as_json, lines)
 
 
-def _describe_next_steps(name: str, caller: str, step: SagaStepEdit | None) -> Iterator[str]:
-    if step is None:
+def _choose_role(choices: Mapping[str, bool]) -> str:
+    chosen = [role for role, is_chosen in choices.items() if is_chosen]
+    if len(chosen) > 1:
+        raise typer.BadParameter(
+            "--participant, --coordinator, --subscriber, --read-model and --plain cannot be combined,"
+            " and --called-by is only for a participant"
+        )
+    return chosen[0] if chosen else PARTICIPANT
+
+
+def _describe_next_steps(new: NewService, caller: str, step: SagaStepEdit | None) -> Iterator[str]:
+    name = new.name
+    if new.topic:
+        publishers = " and ".join(new.topic.publishers)
+        yield f"As an example, {name} counts the events of the topic {new.topic.name}. Put your own logic in its place."
+        yield f"In a deployment, release {publishers} with the changed topic before you start {name}."
+    elif new.role == COORDINATOR:
         yield f"To give its saga a participant, run `dockyard new service NAME --called-by {name}`."
+    elif step is None:
+        yield f"As an example, {name} stores notes. Put your own logic in its place."
     else:
         if not caller:
             yield f'No service calls {name} yet: add "{name}" to the `peers` of a coordinator in dockyard.toml.'

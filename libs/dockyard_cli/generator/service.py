@@ -1,15 +1,10 @@
-"""Generation of a new service: its package, contract, stubs and tests, its entry in `dockyard.toml`, and its step."""
+"""Generation of a new service: its package, contract, stubs and tests, and its entry in `dockyard.toml`."""
 
 import builtins
 import keyword
-import os
 import re
-import subprocess
 import sys
-import sysconfig
-import tempfile
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
@@ -17,7 +12,6 @@ from pathlib import Path
 import tomlkit
 
 from dockyard_cli.deployment import write_generated_files
-from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import (
     GeneratorError,
     check_absent,
@@ -25,25 +19,45 @@ from dockyard_cli.generator.files import (
     undo_on_error,
     write_files,
 )
+from dockyard_cli.generator.stubs import compile_stubs
+from dockyard_cli.generator.topics import DeclaredTopic, add_member
 from dockyard_cli.system import FILE_NAME, NAME_PATTERN, RESERVED_NAMES, System, find_unused_port
-from dockyard_cli.user_input import extend_list, parse_name, read_text_file
+from dockyard_cli.user_input import extend_list, read_text_file
 
 PARTICIPANT = "participant"
 COORDINATOR = "coordinator"
-# The resource after which the gRPC API of each role is named.
-GRPC_APIS = {PARTICIPANT: "Item", COORDINATOR: "Booking"}
+SUBSCRIBER = "subscriber"
+READ_MODEL = "read_model"
+PLAIN = "plain"
 # A contract is imported under its service's name, so it would hide these variables of a saga's module. The other names
 # are directories of a project.
 GENERATOR_NAMES = ("run", "service", "tx", "proto", "services", "tests", "vendor")
-PROTOC_OUTPUTS = (
-    "--python_out=.",
-    "--grpc_python_out=.",
-    "--mypy_out=quiet:.",
-    "--mypy_grpc_out=quiet:.",
-)
-SAGA_DECLARATION = re.compile(r"^(\w+)(?::.*)? = (?:dockyard\.)?Saga\(", re.MULTILINE)
-CHOREOGRAPHY_DECLARATION = re.compile(r"^\w+(?::.*)? = (?:\w+\.)*Choreography\(", re.MULTILINE)
-UNDO_STEP = re.compile(r"^\w+\.undo\(", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class RoleTemplates:
+    """The templates of one kind of service.
+
+    Attributes:
+        directory: The directory of the templates. Two roles may share one.
+        api: The resource after which the gRPC API is named.
+        handlers: The module that declares the handlers.
+        other_modules: Its modules besides that one, the models and the APIs.
+    """
+
+    directory: str
+    api: str
+    handlers: str
+    other_modules: tuple[str, ...] = ()
+
+
+ROLES = {
+    PARTICIPANT: RoleTemplates("participant", "Item", "saga_step"),
+    COORDINATOR: RoleTemplates("coordinator", "Booking", "commands", ("saga",)),
+    SUBSCRIBER: RoleTemplates("consumer", "Count", "subscriptions", ("counts",)),
+    READ_MODEL: RoleTemplates("consumer", "Count", "projection", ("counts",)),
+    PLAIN: RoleTemplates("plain", "Note", "commands"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,77 +66,59 @@ class NewService:
 
     Attributes:
         name: The name of the service and of its package.
-        role: `PARTICIPANT` or `COORDINATOR`.
+        role: A key of `ROLES`.
         grpc: True to add a gRPC API for clients, with a .proto file.
+        topic: The topic of a subscriber or of a read model.
     """
 
     name: str
     role: str
     grpc: bool = False
+    topic: DeclaredTopic | None = None
 
     def render(self, system: System, source: Path) -> dict[Path, str]:
         """Return the service's files, with its package in the directory `source`."""
         root = Path(system.root)
         package = source / self.name
-        api = GRPC_APIS[self.role]
+        role = ROLES[self.role]
 
         # A new service names its files as its neighbours do.
         first_migration = _find_usual_name(
             source, "*/migrations/versions/v1_*.py", "v1_create_tables"
         )
-        if self.role == COORDINATOR:
-            handlers = "commands"
-            own_templates = {"commands.py": "commands.py", "saga.py": "saga.py"}
-        else:
-            handlers = _find_usual_name(source, "*/*_step.py", "saga_step")
-            own_templates = {f"{handlers}.py": "saga_step.py"}
+        handlers = role.handlers
+        if self.role == PARTICIPANT:
+            handlers = _find_usual_name(source, "*/*_step.py", handlers)
 
-        modules = {"models.py": "models.py", **own_templates, "api.py": "api.py"}
+        modules = ["models", *role.other_modules, "api"]
         if self.grpc:
-            modules["grpc.py"] = "grpc.py"
+            modules.append("grpc")
 
         templates = {
             **{package / module: f"service/{module}" for module in ("main.py", "service.py")},
-            **{package / module: f"{self.role}/{template}" for module, template in modules.items()},
-            package / f"migrations/versions/{first_migration}.py": f"{self.role}/migration.py",
-            root / f"tests/test_{self.name}.py": f"{self.role}/test.py",
+            package / f"{handlers}.py": f"{role.directory}/{role.handlers}.py",
+            **{package / f"{module}.py": f"{role.directory}/{module}.py" for module in modules},
+            package / f"migrations/versions/{first_migration}.py": f"{role.directory}/migration.py",
+            root / f"tests/test_{self.name}.py": f"{role.directory}/test.py",
         }
         if self.role == PARTICIPANT:
             templates[_contracts_directory(system) / f"{self.name}.py"] = "participant/contract.py"
         if self.grpc:
-            templates[root / f"proto/{self.name}/v1/{api.lower()}.proto"] = f"{self.role}/api.proto"
+            proto_file = root / f"proto/{self.name}/v1/{role.api.lower()}.proto"
+            templates[proto_file] = f"{role.directory}/api.proto"
 
         values = {
             "name": self.name,
             "hyphenated": self.name.replace("_", "-"),
             "grpc": self.grpc,
-            "api": api,
+            "api": role.api,
             "handlers": handlers,
             "contracts": system.contracts,
+            "topic": self.topic,
+            "is_read_model": self.role == READ_MODEL,
         }
         files = {path: render(name, **values) for path, name in templates.items()}
         return {package / "__init__.py": "", **files}
-
-
-@dataclass(frozen=True, slots=True)
-class SagaStepEdit:
-    """The edit that adds a participant to a saga.
-
-    Attributes:
-        file: The module that declares the caller's first saga, or "" if none was found.
-        saga: The variable of that saga.
-        import_line: The import of the participant's contract.
-        step_line: The declaration of the step, which belongs before the pivot.
-        cancellations: The caller's modules with a saga that undoes the steps of another, and may need the new one too.
-        choreographies: The modules that declare a choreography, which may need the new step too.
-    """
-
-    file: str
-    saga: str
-    import_line: str
-    step_line: str
-    cancellations: list[str]
-    choreographies: list[str]
 
 
 def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]:
@@ -134,7 +130,8 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
         caller: The service to whose `peers` the new one is added, if any.
 
     Raises:
-        GeneratorError: If the name cannot be used, or the system has no place for a contract.
+        GeneratorError: If the name cannot be used, the system has no place for a contract, or the topic must be
+            edited by hand.
         HostEnvironmentError: If a file cannot be written, or the protobuf compiler is missing.
     """
     system = System.load(file)
@@ -148,10 +145,14 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
 
     proto_files = {path: text for path, text in files.items() if path.suffix == ".proto"}
     for path, text in proto_files.items():
-        stubs = _compile_stubs(path.relative_to(Path(system.root, "proto")), text)
+        stubs = compile_stubs(path.relative_to(Path(system.root, "proto")), text)
         files |= {source / name: stub for name, stub in stubs.items()}
 
     check_absent(files, "choose another name")
+    if service.topic:
+        argument = "readers" if service.role == READ_MODEL else "subscribers"
+        files |= add_member(service.topic, argument, service.name)
+
     files[file] = _add_entry(read_text_file(file), system, service, caller)
     with undo_on_error(files):
         write_files(files)
@@ -159,49 +160,6 @@ def add_service(file: Path, service: NewService, caller: str = "") -> list[Path]
         if not system.embedded_names:
             written += write_generated_files(System.load(file))
         return written
-
-
-def choose_caller(system: System, requested: str) -> str:
-    """Return the service that calls a new participant: the requested one, or the only one with `peers`, or "".
-
-    Raises:
-        GeneratorError: If the requested service does not exist, or several services have `peers`.
-    """
-    requested = parse_name(requested)
-    if requested and not system.services:
-        raise GeneratorError(
-            f"unknown service {requested}: first run `dockyard new service {requested} --coordinator`"
-        )
-    if requested and requested not in system.services:
-        raise GeneratorError(
-            f"unknown service {requested}: choose --called-by from {', '.join(system.services)}"
-        )
-
-    if requested:
-        return requested
-
-    callers = [name for name, service in system.services.items() if service.peers]
-    if len(callers) > 1:
-        raise GeneratorError(
-            f"several services have peers: choose one of {', '.join(callers)} with --called-by"
-        )
-    return callers[0] if callers else ""
-
-
-def describe_step(system: System, participant: str, caller: str) -> SagaStepEdit:
-    """Return the edit that makes the service `caller` call a generated participant. Imports none of its code."""
-    file, saga = _find_saga(system, caller) if caller else ("", "")
-    saga = saga or "SAGA"
-    request = f'{participant}.ReserveRequest(item="example", quantity=1)'
-    step = f"{saga}.step({participant}.RESERVE, lambda run: {request})"
-
-    own_modules = _read_modules(system, system.services[caller].package) if caller else ()
-    cancellations = [str(path) for path, text in own_modules if UNDO_STEP.search(text)]
-    choreographies = [
-        str(path) for path, text in _read_modules(system) if CHOREOGRAPHY_DECLARATION.search(text)
-    ]
-    import_line = f"from {system.contracts} import {participant}"
-    return SagaStepEdit(file, saga, import_line, step, cancellations, choreographies)
 
 
 def check_name(name: str, system: System) -> None:
@@ -267,7 +225,17 @@ def _add_entry(text: str, system: System, service: NewService, caller: str) -> s
     if caller:
         extend_list(services[caller], "peers", [service.name])
 
-    entry: dict[str, object] = {"peers": []} if service.role == COORDINATOR else {}
+    publishers = service.topic.publishers if service.topic else ()
+    entry: dict[str, object] = {}
+    if service.role == COORDINATOR:
+        entry = {"peers": []}
+    elif service.role == READ_MODEL:
+        entry = {"redis": False, "follows": [*publishers]}
+    elif service.role == SUBSCRIBER:
+        # A publisher that has had only readers needs Redis from now on.
+        for publisher in publishers:
+            services.get(publisher, {}).pop("redis", None)
+
     # Default ports follow the order of the entries, so a new last entry moves none.
     if system.has_fixed_ports:
         used = {port for other in system.services.values() for port in other.ports}
@@ -283,53 +251,3 @@ def _find_usual_name(source: Path, pattern: str, default: str) -> str:
     counts = Counter(path.stem for path in sorted(source.glob(pattern)))
     name, count = max(counts.items(), key=lambda item: item[1], default=(default, 0))
     return name if count > 1 else default
-
-
-def _find_saga(system: System, service: str) -> tuple[str, str]:
-    for path, text in _read_modules(system, system.services[service].package):
-        match = SAGA_DECLARATION.search(text)
-        # A saga with an `undo` step is a cancellation.
-        if match and f"{match[1]}.undo(" not in text:
-            return str(path), match[1]
-    return "", ""
-
-
-def _read_modules(system: System, package: str = "") -> Iterator[tuple[Path, str]]:
-    """Yield the path and the text of each of the system's own modules, or of those in one package."""
-    for source in system.sources:
-        for path in sorted(Path(source, package).rglob("*.py")):
-            if system.owns(str(path)):
-                yield path, path.read_text(encoding="utf-8", errors="replace")
-
-
-def _compile_stubs(name: Path, text: str) -> dict[Path, str]:
-    """Compile a .proto file, and return the stubs by their paths relative to the import root.
-
-    Args:
-        name: The file's path relative to the directory `proto`.
-        text: Its content.
-
-    Raises:
-        HostEnvironmentError: If the compiler is not installed or fails.
-    """
-    if not (find_spec("grpc_tools") and find_spec("mypy_protobuf")):
-        raise HostEnvironmentError(
-            "--grpc needs the protobuf compiler: install grpcio-tools and mypy-protobuf"
-        )
-
-    # protoc looks for its plugins on the PATH, and the virtual environment need not be active.
-    search_path = os.pathsep.join((sysconfig.get_path("scripts"), os.environ.get("PATH", "")))
-    environ = os.environ | {"PATH": search_path}
-
-    with tempfile.TemporaryDirectory(prefix="dockyard-stubs-") as directory:
-        write_files({Path(directory, name): text})
-        protoc = [sys.executable, "-P", "-m", "grpc_tools.protoc"]
-        command = [*protoc, "-I.", *PROTOC_OUTPUTS, str(name)]
-        result = subprocess.run(
-            command, cwd=directory, env=environ, capture_output=True, text=True, check=False
-        )
-        if result.returncode:
-            raise HostEnvironmentError(f"protoc failed: {result.stderr.strip()}")
-
-        stubs = sorted(Path(directory).rglob("*_pb2*"))
-        return {path.relative_to(directory): path.read_text(encoding="utf-8") for path in stubs}

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.cli.generator.library import add_library
 from tests.repository.architecture.source_files import ROOT
 from tests.support.user_shell import FEW_CRASHES, WHEEL_VENV
 from tests.support.waiting import eventually
@@ -114,6 +115,7 @@ def test_a_user_runs_the_project_and_adds_services(project: Project) -> None:
     project.activate()
     add_a_participant(project)
     add_a_coordinator_and_grpc(project)
+    add_services_without_a_saga(project)
     add_packages(project)
     upgrade_the_framework(project)
 
@@ -190,6 +192,16 @@ def add_a_coordinator_and_grpc(project: Project) -> None:
     project.run("make proto fmt && dockyard check --accept && make check")
     assert {path: path.read_text() for path in stubs} == stubs
     project.run("pytest tests/test_{rentals,bikes,name_of*}.py -k 'not crash and not TestReserve'")
+
+
+def add_services_without_a_saga(project: Project) -> None:
+    add_library(project.directory)
+    project.run("dockyard new service mail --subscriber bookings --grpc")
+    project.run("dockyard new service loan_counts --read-model loans --grpc")
+    project.run("dockyard new service memos --plain --grpc")
+
+    project.run("dockyard check --accept && make check")
+    project.run("pytest tests/test_{mail,loan_counts,memos}.py")
 
 
 def add_packages(project: Project) -> None:

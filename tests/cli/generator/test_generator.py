@@ -19,14 +19,8 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
 from dockyard_cli.generator.framework import Framework, vendor_framework
 from dockyard_cli.generator.project import create_project
-from dockyard_cli.generator.service import (
-    COORDINATOR,
-    PARTICIPANT,
-    NewService,
-    add_service,
-    choose_caller,
-    describe_step,
-)
+from dockyard_cli.generator.saga_step import choose_caller, describe_step
+from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService, add_service
 from dockyard_cli.generator.wheel import build_wheel
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
