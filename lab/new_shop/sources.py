@@ -22,6 +22,7 @@ PATTERNS = (
     "tests/test_*.py",
     "docs/how-to/add-a-checkout-participant.md",
     "docs/how-to/add-a-field-to-an-order.md",
+    "docs/how-to/add-a-read-model.md",
     "docs/how-to/remove-parts-of-the-shop.md",
     "docs/how-to/replace-the-payment-provider.md",
     "deploy/backup",

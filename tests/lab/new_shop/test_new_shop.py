@@ -37,7 +37,7 @@ PATH = re.compile(
     r"(?<![\w./-])(?:deploy|docs|examples|k8s|lab|libs|proto|requirements|services|tests)/[\w./*-]*"
 )
 # The reader creates or may lack these, and SERVICE stands for a name.
-CREATED_LATER = re.compile(r"packing|/secrets|SERVICE")
+CREATED_LATER = re.compile(r"packing|insights|[/_]mail|/secrets|SERVICE")
 # "The shop" in a sentence.
 SHOP_IN_PROSE = re.compile(
     r"\b(?:[Tt]he|[Aa]|whole|complete|running|Dockyard's|new)\s+shop\b(?![./_]\w)|the-shop\.md|[Ss]hopping"

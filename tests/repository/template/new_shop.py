@@ -16,10 +16,16 @@ OUTSIDE_VARIABLES = ("DOCKYARD_", "PYTEST_", "MAKE", "MFLAGS", "ARGS", "PYTHONPA
 
 
 class NewShop:
-    """A project from `dockyard new shop`, with its own `.venv` and data directory."""
+    """A project from `dockyard new shop`, with its own `.venv` and data directory.
+
+    Attributes:
+        directory: The project's root.
+        ports: The project's port for each port that the guides name.
+    """
 
     def __init__(self, parent: Path) -> None:
         self.directory = parent / "project"
+        self.ports = {8101: 8101}
         self._home = parent / "home"
         self._port_offset = private_port_offset()
 
@@ -47,7 +53,10 @@ class NewShop:
     def run(self, script: str, cwd: Path | None = None) -> str:
         """Run a script with `.venv` activated, and return its output. Fails the test if a command fails."""
         script = script.replace("up --detach", f"up --detach --port-offset {self._port_offset}")
-        script = script.replace("127.0.0.1:8101", f"127.0.0.1:{8101 + self._port_offset}")
+        for documented, port in self.ports.items():
+            address = f"127.0.0.1:{port + self._port_offset}"
+            script = script.replace(f"127.0.0.1:{documented}", address)
+
         environ = {
             name: value
             for name, value in os.environ.items()

@@ -1,15 +1,18 @@
 """Tests that make one new shop, and follow its README and its guides in order. The stage `template` runs them."""
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
 
+from dockyard_cli import System
 from lab.new_shop.sources import move
 from tests.repository.architecture.source_files import ROOT
 from tests.repository.template.guides import (
     FIELD_GUIDE,
     PARTICIPANT_GUIDE,
+    READ_MODEL_GUIDE,
     REMOVAL_GUIDE,
     TEMPLATE_GUIDE,
     read_steps,
@@ -125,3 +128,25 @@ def test_the_shop_passes_its_ci_without_the_cart_kafka_and_the_other_modes(shop:
 
 def test_an_erasure_completes_without_the_cart(shop: NewShop) -> None:
     shop.run("dockyard up --detach; dockyard customer erase ada; dockyard down")
+
+
+def test_a_new_read_model_counts_the_past_orders_and_is_rebuilt(shop: NewShop) -> None:
+    shop.run('rm -rf "$DOCKYARD_HOME"')  # The guide counts only its own orders.
+    shop.follow(shop.read(READ_MODEL_GUIDE, "Start with", "Generate"))
+    shop.ports[8107] = System.find(shop.directory).services["insights"].http_port
+
+    counts = shop.follow(shop.read(READ_MODEL_GUIDE, "Run the"))
+    assert '{"OrderConfirmed":1,"OrderPlaced":2,"OrderRejected":1}' in counts
+
+    assert '{"zone-not-served":1}' in shop.follow(shop.read(READ_MODEL_GUIDE, "Change it"))
+
+
+def test_a_new_mail_service_writes_to_no_past_customer(shop: NewShop) -> None:
+    output = shop.follow(shop.read(READ_MODEL_GUIDE, "Add the mail"))
+
+    (order_id,) = re.findall(r"mail sent for (\w+)", output)
+    assert re.search(rf"The order is confirmed\.\n.*/{order_id}", output)
+
+
+def test_the_read_model_and_the_mail_service_pass_their_checks(shop: NewShop) -> None:
+    assert " passed" in shop.follow(shop.read(READ_MODEL_GUIDE, "Test both"))
