@@ -2,6 +2,7 @@
 
 Code that passes payloads to an application's function calls `note_payloads` if that fails. Code that stores, sends or
 logs the error's text calls `redact`. The error itself is unchanged, so a caller that catches it sees the whole text.
+The claims that a request has read are removed too. They are found through its context variables.
 """
 
 import json
@@ -10,6 +11,7 @@ from base64 import b64encode
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableSequence, Set
 from contextlib import suppress
+from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
@@ -95,7 +97,8 @@ def redact_code(code: str, *sources: object) -> str:
 
 def _list_spellings(sources: object) -> dict[str, str]:
     """Return each spelling of each marked value, with its folded case."""
-    return {item: _fold(item) for value in _find_marked(sources) for item in _spell(value)}
+    marked = _find_marked((sources, copy_context()))
+    return {item: _fold(item) for value in marked for item in _spell(value)}
 
 
 def _find_pattern(text: str, spellings: Mapping[str, str]) -> str:

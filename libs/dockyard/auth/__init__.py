@@ -31,6 +31,9 @@ class TripServicer(trips_pb2_grpc.TripServiceServicer):
 **Ownership** is the application's decision: compare `Caller.subject` with the resource's owner, and raise
 `NotFoundError` if they differ. The framework ties idempotency keys, page tokens and rate limits to the caller.
 
+**Claims** such as a tenant or an e-mail address are in `Caller.claims`. A claim that a request reads must be equal in
+a retry with the same idempotency key.
+
 **Tokens** come from an OpenID Connect provider, named by the setting `AUTH_ISSUER`. Without one, `dockyard up` creates
 a development key, and `dockyard token NAME` signs tokens with it. See docs/operate/authentication.md.
 """

@@ -53,7 +53,7 @@ class DevelopmentIssuer:
             subject: The user's id.
             scopes: The scopes that the token grants.
             lifetime_seconds: The time until the token expires. Defaults to eight hours.
-            claims: Claims to add or replace, for tests of invalid tokens.
+            claims: Claims to add, such as `{"tenant": "north"}`. They replace standard claims of the same name.
         """
         now = SystemClock().unix_ms() // 1000
         payload = {

@@ -81,8 +81,8 @@ def access_rule(find_caller: Callable[..., Any]) -> Callable[..., Awaitable[Call
         if caller is None or caller.subject in (None, ""):  # As from `Caller(session.get("user"))`.
             raise UnauthenticatedError("the credential is missing or invalid")
 
-        _record(connection, caller)
-        return await _admit(connection, caller, required)
+        recorded = _record(connection, caller)
+        return await _admit(connection, recorded, required)
 
     OWN_RULES.add(rule)
     return rule
@@ -162,8 +162,7 @@ async def identify(connection: HTTPConnection) -> Caller:
     token = parse_bearer(headers)
     verifier: TokenVerifier = get_service_app(connection).state.token_verifier
     caller = await verifier.verify(token)
-    _record(connection, caller)
-    return caller
+    return _record(connection, caller)
 
 
 def record_callers_of_overrides(apps: Iterable[FastAPI]) -> None:
@@ -179,8 +178,9 @@ def _create_recording_override(override: Callable[..., Any]) -> Callable[..., An
         connection: HTTPConnection, result: Annotated[object, Depends(override)]
     ) -> object:
         if isinstance(result, Caller):
-            _record(connection, result)
-            await _run_caller_hooks(connection, result)
+            caller = _record(connection, result)
+            await _run_caller_hooks(connection, caller)
+            return caller
         return result
 
     _recording_overrides.add(record_result)
@@ -199,9 +199,13 @@ def _require_service(connection: HTTPConnection) -> None:
         )
 
 
-def _record(connection: HTTPConnection, caller: Caller) -> None:
+def _record(connection: HTTPConnection, caller: Caller) -> Caller:
+    """Record the request's caller, and return the request's own copy. A rule may return one object to many requests."""
+    caller = caller.for_request(earlier=connection.scope.get(CALLER_KEY))
+
     connection.scope[CALLER_KEY] = caller
     set_request_metadata(replace(current_request(), caller=caller))
+    return caller
 
 
 async def _admit(connection: HTTPConnection, caller: Caller, required: SecurityScopes) -> Caller:

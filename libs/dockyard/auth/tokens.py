@@ -1,11 +1,14 @@
 """Verification of JWT access tokens, following RFC 8725 and RFC 9068. See ADR 28."""
 
 import hashlib
+import json
 import math
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
+from contextvars import Context
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from joserfc import jws, jwt
@@ -17,7 +20,10 @@ from dockyard.auth.issuer_keys import issuer_spellings, open_issuer_keys
 from dockyard.clock import Clock
 from dockyard.errors import StartupError, UnauthenticatedError
 from dockyard.process.background_tasks import BackgroundTask
+from dockyard.redaction import Hidden, list_parts
 from dockyard.request.caller import Caller
+from dockyard.request.claims import Claims, ClaimSource
+from dockyard.request.metadata import current_request
 from dockyard.settings import AuthSettings, split_list
 from dockyard.telemetry.logs import get_logger
 from dockyard.validation import SUBJECT
@@ -55,7 +61,8 @@ DEVELOPMENT_SETTINGS = AuthSettings.model_construct(
 
 @dataclass(frozen=True, slots=True)
 class _VerifiedToken:
-    caller: Caller
+    subject: str
+    scopes: frozenset[str]
     expires_at_seconds: float
     key_id: str
     key: Key
@@ -65,7 +72,7 @@ class TokenVerifier:
     """A verifier of one issuer's access tokens. Its error messages never contain a part of the token.
 
     A valid token is cached by its digest until it expires or its key is fetched again, so the cache never accepts a
-    token that a full check would refuse. See ADR 28.
+    token that a full check would refuse. The cache holds no other claims than the subject and the scopes. See ADR 28.
     """
 
     def __init__(self, settings: AuthSettings, find_key: FindKey, clock: Clock) -> None:
@@ -103,7 +110,14 @@ class TokenVerifier:
             self._cache[digest] = verified
             if len(self._cache) > MAX_CACHED_TOKENS:
                 self._cache.popitem(last=False)
-        return verified.caller
+
+        claims = Claims(ClaimSource(partial(self._decode_claims, token)))
+        return Caller(verified.subject, verified.scopes, claims=claims)
+
+    def _decode_claims(self, verified_token: str) -> dict[str, Any]:
+        payload = jws.extract_compact(verified_token.encode(), registry=self._registry).payload
+        claims: dict[str, Any] = json.loads(payload)
+        return claims
 
     async def _is_still_valid(self, verified: _VerifiedToken) -> bool:
         has_expired = self._clock.unix_ms() / 1000 >= verified.expires_at_seconds
@@ -132,8 +146,7 @@ class TokenVerifier:
             raise self._refuse(problem, "AUTH_SUBJECT_CLAIM")
 
         scope_claim = _find_claim(claims, self._settings.auth_scope_claim)
-        caller = Caller(subject, _parse_scopes(scope_claim))
-        return _VerifiedToken(caller, claims["exp"], key_id, key)
+        return _VerifiedToken(subject, _parse_scopes(scope_claim), claims["exp"], key_id, key)
 
     def _check_header(self, token: str) -> tuple[str, str]:
         """Check the algorithm and the type before any key is fetched, and return the key's id and the type."""
@@ -219,6 +232,15 @@ def require_issuer(settings: AuthSettings) -> None:
         raise StartupError(
             "set AUTH_ISSUER to the URL of your identity provider; see docs/operate/authentication.md"
         )
+
+
+@list_parts.register(Context)
+def _list_read_claims(variables: Context) -> list[Hidden]:
+    """Return the claims that the request of these context variables has read, to remove them from errors."""
+    caller = variables.copy().run(current_request).caller
+    if caller is None or not caller.claim_reads.names:
+        return []
+    return [Hidden(caller.claim_reads.list_read_values())]
 
 
 def _create_development_verifier(public_key: str, clock: Clock) -> TokenVerifier:

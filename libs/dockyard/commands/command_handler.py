@@ -27,7 +27,7 @@ from dockyard.idempotency.barrier import (
     Operation,
     check_key,
 )
-from dockyard.idempotency.client_requests import current_circumstances, with_client_request
+from dockyard.idempotency.client_requests import with_circumstances, with_client_request
 from dockyard.idempotency.fingerprints import Fingerprint, fingerprint_of
 from dockyard.idempotency.key_purge import KeepKeys, KeyPurge, start_key_purge
 from dockyard.idempotency.postgres_barrier import PostgresBarrier
@@ -150,6 +150,7 @@ class CommandHandler[RequestT, ResultT]:
                 plain values. Defaults to the request. Pass it if the request has parts that differ between retries,
                 such as a new id. With a key from `IdempotencyKey`, the same HTTP request always counts as a retry.
                 Unless this argument matches, the host, the declared headers and the scopes are compared too.
+                The claims that the first request has read are always compared.
 
         Raises:
             IdempotencyKeyReusedError: If the key was used with a different request.
@@ -185,7 +186,7 @@ class CommandHandler[RequestT, ResultT]:
     async def find_result(self, key: str) -> CommandResult[ResultT] | None:
         """Return the result that is stored for the current caller's idempotency key, or None. This runs nothing.
 
-        The result of a request with a conflicting host, path, declared header or set of scopes is not returned.
+        The result of a request with a conflicting host, path, declared header, claim or set of scopes is not returned.
 
         Raises:
             RejectedError: If the stored result is a rejection.
@@ -195,8 +196,7 @@ class CommandHandler[RequestT, ResultT]:
         if record is None:
             return None
 
-        recorded = Fingerprint(record.fingerprint).circumstances
-        is_other_request = recorded.conflicts_with(current_circumstances(key))
+        is_other_request = with_circumstances([], key).conflicts_with(record.fingerprint)
         return None if is_other_request else self._replay(record)
 
     @property
@@ -385,7 +385,7 @@ async def is_request_recorded(context: FrameworkContext, key: ClientKey) -> bool
         return False
 
     records = await load_key_results(context, callers_key(key))
-    fingerprint = Fingerprint.join([key.http_digest], current_circumstances(key))
+    fingerprint = with_circumstances([key.http_digest], key)
     return any(fingerprint.matches(record.fingerprint) for record in records.values())
 
 

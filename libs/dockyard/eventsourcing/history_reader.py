@@ -27,6 +27,7 @@ from dockyard.messaging.topics import Topic
 from dockyard.network.certificates import get_certificate_store
 from dockyard.network.sockets import JITTER_FACTOR, MAX_CONNECTION_AGE_SECONDS
 from dockyard.telemetry.logs import get_logger
+from dockyard.telemetry.tracing import unsampled_trace
 from dockyard.v1.history_pb2 import HistoryEntry, ReadRequest, ReadResponse
 from dockyard.v1.history_pb2_grpc import HistoryServiceStub
 
@@ -161,9 +162,10 @@ class HistoryReader:
         return response.newest
 
     async def _read_page(self, start: CheckpointState, limit: int, attempts: int) -> ReadResponse:
-        """Read a page, and ask again if a replica cannot map its first event, as an old one may in a rollout."""
+        """Read a page. Retry if a replica cannot map its first event, as an old one may in a rollout."""
         while True:
-            response = await self._client.read(start, limit)
+            with unsampled_trace():
+                response = await self._client.read(start, limit)
             self._keep(start, response)
 
             attempts -= 1

@@ -171,7 +171,7 @@ class Projection:
         try:
             return await self.source.find_newest(context.database, timeout_seconds)
         except HistoryUnavailableError as error:
-            # The reason is for operators, who find it in the log and the admin API.
+            # A client must not get the reason. The log and the admin API have it.
             raise _stale_error(
                 "the read model cannot be compared with its source now; retry"
             ) from error
@@ -364,7 +364,9 @@ def for_each_event(handler: EventHandler, timeout_seconds: float | None) -> Appl
             await watchdog.invoke(Invocation(name_of(handler), work, timeout_seconds))
 
             await connection.end_session()
-            await connection.reset_settings()
+
+        # The watchdog does this only before each handler.
+        await connection.reset_settings()
 
     return apply
 

@@ -404,7 +404,7 @@ class ProjectionUpdater:
         }
         with (
             use_context(restore_context(event.traceparent)),
-            child_span(f"project {event.type}", attributes={names.PROJECTION: self._name}) as span,
+            child_span(name_span(event), attributes={names.PROJECTION: self._name}) as span,
         ):
             mark_failed(span, type(error).__name__, redact(error, error))
             log.error(message, extra=extra, exc_info=error)
@@ -433,6 +433,13 @@ class ProjectionUpdater:
 def work_prefix(projection: str) -> str:
     """Return the beginning of the names under which a projection's attempts are guarded."""
     return f"projection {projection}, "
+
+
+def name_span(event: StoredEvent) -> str:
+    """Return the name of the span in which an event is applied, without the package of a protobuf message."""
+    is_message = isinstance(event.data, bytes)
+    name = event.type.rpartition(".")[2] if is_message else event.type
+    return f"project {name}"
 
 
 def _is_overcome(earlier: UnappliedEvent, page: EventPage, failed: StoredEvent | None) -> bool:

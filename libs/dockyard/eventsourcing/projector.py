@@ -16,7 +16,7 @@ from dockyard.errors import InDoubtError, InvalidRequestError, UnavailableError
 from dockyard.eventsourcing.checkpoint import ProjectionHandler, QuarantineStats
 from dockyard.eventsourcing.history_reader import HistoryUnavailableError
 from dockyard.eventsourcing.position import START_POSITION
-from dockyard.eventsourcing.projection_updater import ProjectionUpdater
+from dockyard.eventsourcing.projection_updater import ProjectionUpdater, name_span
 from dockyard.eventsourcing.sources import EventSource
 from dockyard.eventsourcing.store import EventPage, PostgresEventStore, StoredEvent
 from dockyard.jobs.suspects import AttemptGuard
@@ -42,8 +42,8 @@ class Projector:
 
     A failure delays one stream or the whole projection, but no event is ever skipped. With several replicas, the leader
     (`is_leader`) applies the events. Another replica does so only at startup, while one of its own requests waits for a
-    position, or if the checkpoint has not advanced since its last poll. Every replica follows another service's history,
-    because only its pages show the lag and the version of the mapping.
+    position, or if the checkpoint has not advanced since its last poll. Every replica follows another service's
+    history, because only its pages show the lag and the version of the mapping.
 
     Attributes:
         position: The read model's position in the event store, as last seen by this replica.
@@ -88,6 +88,7 @@ class Projector:
         self._lag = LagTracker(clock.monotonic())
         self.position = START_POSITION
         self.missing_aggregates: frozenset[str] = frozenset()
+        self._logged_missing: frozenset[str] = frozenset()
         self._outdated_since: float | None = None
         self.needs_review = asyncio.Event()
 
@@ -118,7 +119,7 @@ class Projector:
                 if failures == 1 or error.code != logged_code:
                     logged_code = error.code
                     log.warning(
-                        "projection is waiting for its database, its publisher or a dependency of its handler; retrying",
+                        "projection is waiting for its database, its publisher or another dependency; retrying",
                         extra={
                             "projection": self._name,
                             "position": self.position,
@@ -242,6 +243,10 @@ class Projector:
             self._outdated_since = None
         elif self._outdated_since is None:
             self._outdated_since = self._clock.monotonic()
+
+        # In a publisher's rollout, the version of its history may change with every page.
+        if not aggregates <= self._logged_missing:
+            self._logged_missing |= aggregates
             log.warning(
                 "read model is incomplete until it is rebuilt, which is automatic once the old replicas have stopped",
                 extra={"projection": self._name, "aggregates": sorted(aggregates)},
@@ -354,7 +359,7 @@ def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandle
     async def traced(connection: Connection, events: Sequence[StoredEvent]) -> None:
         spans = [
             start_child_span(
-                f"project {event.type}",
+                name_span(event),
                 restore_context(event.traceparent),
                 attributes={names.PROJECTION: projection},
             )

@@ -44,6 +44,6 @@ class RecordedMessage(RecordedEvent):
         return self._message_codec.decode(self._payload)
 
     @cached_property
-    def json(self) -> str:  # type: ignore[override]
+    def json(self) -> str:
         """The message as JSON."""
         return msgspec.json.encode(self._message_codec.to_json(self.data)).decode()

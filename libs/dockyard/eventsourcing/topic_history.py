@@ -1,4 +1,4 @@
-"""The publisher's side of a topic's history: one mapping from stored events to messages, for the outbox and for readers.
+"""The publisher's side of a topic's history: one mapping from stored events to messages, for the outbox and readers.
 
 Nothing more is stored for a history. Each page is derived from the event store when a reader asks for it, so a reader
 holds back nothing, and a new release can add a field to all past messages. See docs/patterns/cqrs.md.

@@ -1,6 +1,9 @@
 """The parts of a fingerprint that come from the HTTP request or the gRPC call that is being handled."""
 
+from collections.abc import Iterable
+
 from dockyard.idempotency.fingerprints import Circumstances, Fingerprint
+from dockyard.idempotency.key_claims import KeyClaims
 from dockyard.request.caller import ClientKey
 from dockyard.request.metadata import current_request
 
@@ -25,18 +28,21 @@ def with_client_request(
         if first_use == values.stored:
             digests.append(key.http_digest)
 
-    circumstances = current_circumstances(key, is_decided_by_values=is_explicit)
-    return Fingerprint.join(digests, circumstances)
+    return with_circumstances(digests, key, is_decided_by_values=is_explicit)
 
 
-def current_circumstances(key: str, *, is_decided_by_values: bool = False) -> Circumstances:
-    """Return the digests of the current request's host, declared headers and scopes.
+def with_circumstances(
+    digests: Iterable[bytes], key: str, *, is_decided_by_values: bool = False
+) -> Fingerprint:
+    """Return the fingerprint of some content with the current request's host, declared headers, scopes and claims.
 
     The parameters of its URL count only for the client's own key. The application may use one key for many URLs.
     """
     request = current_request()
     scopes = request.caller.scopes if request.caller else ()
+    claims = KeyClaims(request.caller.claim_reads, key) if request.caller else None
     url_values = key.url_values if isinstance(key, ClientKey) else {}
 
     headers = {**request.read_key_headers(), **url_values}
-    return Circumstances.of(headers, scopes, is_decided_by_values=is_decided_by_values)
+    circumstances = Circumstances.of(headers, scopes, is_decided_by_values=is_decided_by_values)
+    return Fingerprint.join(digests, circumstances, claims)

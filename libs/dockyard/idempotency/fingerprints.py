@@ -3,7 +3,7 @@
 A fingerprint has a digest of what the request means, which ignores the order of fields, keys and sets, and the fields
 that have their default. For a key from an `Idempotency-Key` header it also has a digest of the HTTP request, which is
 the same in every release. Requests are the same if either digest is, and their circumstances do not conflict: the host,
-the URL's parameters, the declared headers and the caller's scopes. See ADR 4.
+the URL's parameters, the declared headers, the caller's scopes and the claims that were read. See ADR 4.
 """
 
 import dataclasses
@@ -20,6 +20,7 @@ import pydantic
 from google.protobuf.message import Message
 from pydantic.fields import FieldInfo
 
+from dockyard.idempotency.key_claims import KeyClaims
 from dockyard.payload_types import (
     SECRET_TYPES,
     annotations_of,
@@ -46,11 +47,13 @@ class Circumstances(msgspec.Struct, frozen=True, array_like=True):
         headers: The values of the host's name, the URL's parameters and the declared headers that were sent, by name.
         scopes: The caller's scopes.
         is_decided_by_values: True if requests with equal values are the same, whatever their headers and scopes.
+        claims: The claims that the request has read, by name. See `KeyClaims`.
     """
 
     headers: dict[bytes, bytes] = {}
     scopes: frozenset[bytes] = frozenset()
     is_decided_by_values: bool = False
+    claims: dict[bytes, bytes] = {}
 
     @classmethod
     def of(
@@ -61,7 +64,7 @@ class Circumstances(msgspec.Struct, frozen=True, array_like=True):
         return cls(digests, frozenset(map(_shorten, scopes)), is_decided_by_values)
 
     def conflicts_with(self, other: Circumstances) -> bool:
-        """Return whether two requests differ in something that both have.
+        """Return whether two requests differ in a header that both have, or in their scopes.
 
         A release may declare another header, and a renewed token may have gained or lost a scope.
         """
@@ -78,9 +81,11 @@ class Fingerprint(msgspec.Struct, frozen=True):
         stored: One or more SHA-256 digests, joined, of which the first covers the values. `SEPARATOR` and the
             circumstances may follow. This is written to the idempotency record. Release 0.1.0 reads all of it as
             digests, and so finds the ones that it knows.
+        claims: The claims of the request's caller. None without a caller, or if the fingerprint was loaded.
     """
 
     stored: bytes = b""
+    claims: KeyClaims | None = None
 
     @property
     def digests(self) -> list[bytes]:
@@ -96,12 +101,17 @@ class Fingerprint(msgspec.Struct, frozen=True):
         return msgspec.msgpack.decode(encoded, type=Circumstances) if encoded else Circumstances()
 
     @classmethod
-    def join(cls, digests: Iterable[bytes], circumstances: Circumstances) -> Fingerprint:
-        """Create a fingerprint from its parts."""
+    def join(
+        cls, digests: Iterable[bytes], circumstances: Circumstances, claims: KeyClaims | None = None
+    ) -> Fingerprint:
+        """Create a fingerprint from its parts, with those of the claims that have been read so far."""
+        read_claims = claims.digest_reads() if claims else {}
+        circumstances = msgspec.structs.replace(circumstances, claims=read_claims)
+
         joined = b"".join(digests)
-        if not (circumstances.headers or circumstances.scopes):
-            return cls(joined)
-        return cls(joined + SEPARATOR + msgspec.msgpack.encode(circumstances))
+        if not (circumstances.headers or circumstances.scopes or circumstances.claims):
+            return cls(joined, claims)
+        return cls(joined + SEPARATOR + msgspec.msgpack.encode(circumstances), claims)
 
     def matches(self, stored: bytes) -> bool:
         """Return whether the fingerprint in an idempotency record is that of this request."""
@@ -114,18 +124,34 @@ class Fingerprint(msgspec.Struct, frozen=True):
 
         ours = self.circumstances
         theirs = recorded.circumstances
+        if self.claims and self.claims.conflicts_with(theirs.claims):
+            return False
+
         is_decided_by_values = ours.is_decided_by_values or theirs.is_decided_by_values
         if is_decided_by_values and self.digests[0] == recorded.digests[0]:
             return True
         return not ours.conflicts_with(theirs)
 
+    def conflicts_with(self, stored: bytes) -> bool:
+        """Return whether a record's circumstances conflict with this request's, whatever the content of the two."""
+        theirs = Fingerprint(stored).circumstances
+        if self.claims and self.claims.conflicts_with(theirs.claims):
+            return True
+        return self.circumstances.conflicts_with(theirs)
+
+    def with_later_reads(self) -> Fingerprint:
+        """Return the fingerprint with the claims that have been read since it was created, as by a handler."""
+        if self.claims is None or not self.claims.digest_reads():
+            return self
+        return Fingerprint.join(self.digests, self.circumstances, self.claims)
+
     def prefixed(self, prefix: bytes) -> Fingerprint:
         """Return the fingerprint of this request together with further content that must be equal."""
         digests = (hashlib.sha256(prefix + digest).digest() for digest in self.digests)
-        return Fingerprint.join(digests, self.circumstances)
+        return Fingerprint.join(digests, self.circumstances, self.claims)
 
     def decided_by_values(self) -> Fingerprint:
-        """Return the fingerprint with which any request that has equal values is a retry."""
+        """Return the fingerprint with which any request that has equal values is a retry, whatever its claims."""
         circumstances = msgspec.structs.replace(self.circumstances, is_decided_by_values=True)
         return Fingerprint.join(self.digests, circumstances)
 

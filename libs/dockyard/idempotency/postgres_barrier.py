@@ -3,7 +3,7 @@
 `dockyard.idempotency.barrier` describes the algorithm. See docs/patterns/idempotency.md.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from sqlalchemy import text
@@ -17,6 +17,7 @@ from dockyard.idempotency.barrier import (
     BarrierKey,
     BarrierRow,
     BarrierVerdict,
+    FirstAttemptVerdict,
     Operation,
     RecordLostVerdict,
     check_batch,
@@ -87,6 +88,19 @@ STORE_RESULTS = text_with_hidden_arrays(
     """,
     *text_arrays("transaction_ids", "steps", "operations"),
     *bytea_arrays("results"),
+)
+
+STORE_FINGERPRINTS = text_with_hidden_arrays(
+    """
+    UPDATE dockyard.barrier SET fingerprint = given.fingerprint
+      FROM unnest(:transaction_ids, :steps, :operations, :fingerprints)
+           AS given (transaction_id, step, operation, fingerprint)
+     WHERE (barrier.transaction_id, barrier.step, barrier.operation)
+         = (given.transaction_id, given.step, given.operation)
+       AND barrier.transaction_id = ANY(:transaction_ids)
+    """,
+    *text_arrays("transaction_ids", "steps", "operations"),
+    *bytea_arrays("fingerprints"),
 )
 
 DELETE_CLAIMS = text(
@@ -167,6 +181,20 @@ class PostgresBarrier:
             columns = _key_columns([key for key, _ in results])
             encoded = [result for _, result in results]
             await self._connection.execute(STORE_RESULTS, {**columns, "results": encoded})
+
+    async def store_later_reads(
+        self, claimed: Iterable[tuple[BarrierClaimRequest, BarrierVerdict]]
+    ) -> None:
+        """Add to new idempotency records the token claims that their handlers have read, if there are any."""
+        changed: dict[BarrierKey, bytes] = {}
+        for request, verdict in claimed:
+            stored = request.fingerprint.with_later_reads().stored
+            if isinstance(verdict, FirstAttemptVerdict) and stored != request.fingerprint.stored:
+                changed[request.key] = stored
+
+        if changed:
+            values = {**_key_columns(list(changed)), "fingerprints": list(changed.values())}
+            await self._connection.execute(STORE_FINGERPRINTS, values)
 
     async def release(self, keys: Sequence[BarrierKey]) -> None:
         """Delete the idempotency records of commands that were not applied, so that a retry can run."""

@@ -196,6 +196,7 @@ async def run_once[KeyedT: Keyed](
         (claim.key, verdicts[request], outcomes[request]) for request, claim in claims.items()
     ]
     await record_outcomes(barrier, records)
+    await barrier.store_later_reads(zip(claims.values(), claimed, strict=True))
     return {request: outcomes[request] for request in requests}
 
 

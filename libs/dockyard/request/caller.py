@@ -1,14 +1,27 @@
 """The verified identity of the user or service that sent a request. Pure modules import it."""
 
 import hashlib
+from collections.abc import Mapping
+from copy import copy
 from dataclasses import dataclass
+from typing import Any, Self
 
 from dockyard.errors import PermissionDeniedError
+from dockyard.request.claims import ClaimReads, Claims
 
 
-@dataclass(frozen=True, slots=True)
-class Caller:
+class _ClaimsSlot:
+    """A place for a caller's claims that is not a field, so that no serialiser, `repr` or pickle includes them."""
+
+    __slots__ = ("_claims",)
+    _claims: Claims
+
+
+@dataclass(frozen=True, slots=True, init=False)
+class Caller(_ClaimsSlot):
     """An authenticated user or service.
+
+    An access rule of your own can pass `claims`, a mapping of JSON values.
 
     Attributes:
         subject: The user's id from the token, or the service's name.
@@ -19,6 +32,35 @@ class Caller:
     subject: str
     scopes: frozenset[str] = frozenset()
     is_service: bool = False
+
+    def __init__(
+        self,
+        subject: str,
+        scopes: frozenset[str] = frozenset(),
+        is_service: bool = False,
+        *,
+        claims: Mapping[str, Any] | None = None,
+    ) -> None:
+        object.__setattr__(self, "subject", subject)
+        object.__setattr__(self, "scopes", scopes)
+        object.__setattr__(self, "is_service", is_service)
+        if claims is not None:
+            object.__setattr__(self, "_claims", Claims.of(claims))
+
+    @property
+    def claims(self) -> Mapping[str, Any]:
+        """The token's verified claims, such as `claims["tenant"]`. They are read-only, and a service has none.
+
+        A claim that a request reads must be equal in a retry with the same idempotency key, unless it is a time or an
+        id of the token or session. The claims are not a field: `repr`, `==`, `dataclasses.replace`, pickles and
+        payloads leave them out.
+        """
+        return self._get_claims()
+
+    @property
+    def claim_reads(self) -> ClaimReads:
+        """The record of the claims that this caller's request has read."""
+        return self._get_claims().reads
 
     @property
     def id(self) -> str:
@@ -42,6 +84,35 @@ class Caller:
     def own_key(self, key: str) -> str:
         """Return the form in which an idempotency key of this caller is stored. It differs for every caller."""
         return hashlib.sha256(f"{self.id}\0{key}".encode()).hexdigest()[:40]
+
+    def for_request(self, earlier: Caller | None) -> Self:
+        """Return a copy for one request, whose reads of claims no other request sees.
+
+        Args:
+            earlier: The caller that another access rule has found for the same request. Its reads still count.
+        """
+        claims = self._get_claims().for_request(earlier.claim_reads if earlier else None)
+
+        copied = copy(self)
+        object.__setattr__(copied, "_claims", claims)
+        return copied
+
+    def __copy__(self) -> Self:
+        """Copy all attributes, also those of a subclass. A dataclass would copy only its fields."""
+        state: Any = object.__getstate__(self)
+        attributes, slots = state
+
+        copied = object.__new__(type(self))
+        for name, value in (slots | (attributes or {})).items():
+            object.__setattr__(copied, name, value)
+        return copied
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        return copy(self)
+
+    def _get_claims(self) -> Claims:
+        claims: Claims | None = getattr(self, "_claims", None)
+        return Claims.of({}) if claims is None else claims
 
 
 class ClientKey(str):

@@ -397,7 +397,8 @@ class ServiceSettings(AuthSettings, DatabaseSettings):
         default={},
         repr=False,
         description="The secret that this service shares with each gRPC peer, publisher of a history and reader, as a"
-        " JSON object by name. Not used with mTLS. To rotate one, list several with commas: the first is sent, and all are accepted.",
+        " JSON object by name. Not used with mTLS."
+        " To rotate one, list several with commas: the first is sent, and all are accepted.",
     )
     callers: list[str] = Field(
         default=[],

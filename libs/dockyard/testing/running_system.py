@@ -4,7 +4,7 @@ import asyncio
 import json
 import math
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -76,6 +76,7 @@ class RunningSystem:
         *,
         user: str | None = "tester",
         scopes: Sequence[str] | None = None,
+        claims: Mapping[str, Any] | None = None,
         admin: bool = False,
     ) -> httpx.Client:
         """Return a client for a service's REST API, or for its admin API.
@@ -87,6 +88,7 @@ class RunningSystem:
             service: The service's name.
             user: The subject of the client's token. None sends no token.
             scopes: The token's scopes. Defaults to `operator` for the admin API, and otherwise to none.
+            claims: Further claims of the token, such as `{"tenant": "north"}`.
             admin: Call the admin API.
         """
         address = self.platform.services[self._check_name(service)]
@@ -95,7 +97,7 @@ class RunningSystem:
 
         headers = {}
         if user is not None:
-            token = self.platform.issuer.issue(user, scopes)
+            token = self.platform.issuer.issue(user, scopes, claims=claims)
             headers["Authorization"] = f"Bearer {token}"
 
         url = address.admin_url if admin else address.url

@@ -341,7 +341,7 @@ def _compare_histories(service: str, old: SystemContracts, new: SystemContracts)
             gains.append("it maps other aggregates")
 
         for gain in gains:
-            remedy = f"pass `version={old_version + 1}` to `service.history`, or the readers' past rows stay as they are"
+            remedy = f"pass `version={old_version + 1}` to `service.history`, or the readers' old rows lack it"
             yield CheckFinding(subject, f"{gain}, but its version is still {old_version}", remedy)
 
 

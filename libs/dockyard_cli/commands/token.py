@@ -20,6 +20,12 @@ def token(
         str, typer.Argument(help="The user's id, such as ada. It becomes the token's subject.")
     ],
     scopes: ScopesOption = None,
+    claims: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--claim", metavar="NAME=TEXT", help="Add a claim, such as tenant=north. Repeatable."
+        ),
+    ] = None,
     expires_in: Annotated[
         int, typer.Option(min=1, metavar="SECONDS", help="Time until the token expires.")
     ] = LIFETIME_SECONDS,
@@ -33,7 +39,9 @@ def token(
         raise typer.BadParameter("the name must not be empty")
 
     scopes = split_commas(scopes or ())
-    signed = find_platform(home).issuer.issue(name, scopes, lifetime_seconds=expires_in)
+    added = dict(map(_parse_claim, claims or ()))
+    issuer = find_platform(home).issuer
+    signed = issuer.issue(name, scopes, lifetime_seconds=expires_in, claims=added)
 
     if as_json:
         # The fields of an OAuth 2 token response (RFC 6749 §5.1).
@@ -47,3 +55,10 @@ def token(
     else:
         # A terminal would wrap the output of `print_result`, and a copy of it would contain line breaks.
         print_line(signed)
+
+
+def _parse_claim(option: str) -> tuple[str, str]:
+    name, separator, value = option.partition("=")
+    if not (name and separator):
+        raise typer.BadParameter(f"--claim needs the form NAME=TEXT, but got {option!r}")
+    return name, value

@@ -148,8 +148,12 @@ class ExternalExecutor:
             InDoubtError: If the command has begun. Recovery finishes it if the caller does not retry.
             PendingError: If the command is an action that the outside system decides later.
         """
-        sender = command.coordinator or command.claim_request.fingerprint.stored
-        key = (command.key, command.mode, sender)
+        fingerprint = command.claim_request.fingerprint
+        sender = command.coordinator or fingerprint.stored
+        # The `before` hook may read any claim, so only requests with equal claims are identical.
+        claims = frozendict(fingerprint.claims.digest_all()) if fingerprint.claims else None
+
+        key = (command.key, command.mode, sender, claims)
         return await self._single_flight.run(key, partial(self._run, command, deadline_at))
 
     async def call_unrecorded(self, call: UnfinishedCall, ends_at: float) -> AttemptOutcome:

@@ -139,6 +139,9 @@ class CallRecorder:
         ]
         errors = await self._run_before_hooks(unit, new_calls)
         progress |= {command: _to_outcome(error) for command, error in errors.items()}
+        await barrier.store_later_reads(
+            (command.claim_request, verdict) for command, verdict in verdicts.items()
+        )
 
         changed = {
             command: item
