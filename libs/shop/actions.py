@@ -6,6 +6,12 @@ from shop.money import Money
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 from shop.shipping.v1.shipping_pb2 import BookShipment, ShipmentBooked
 
+
+def _describe_charge(charged: Charged) -> str:
+    amount = Money(charged.amount.minor_units, charged.amount.currency)
+    return str(amount) if amount.minor_units else "nothing: the order is free"
+
+
 DEDUCT_STOCK = Action(
     "inventory",
     "deduct-stock",
@@ -21,7 +27,7 @@ CHARGE = Action(
     request=ChargeCard,
     result=Charged,
     resource="payment",
-    describe=lambda charged: str(Money(charged.amount.minor_units, charged.amount.currency)),
+    describe=_describe_charge,
 )
 # While a charge is pending, this key of its `details` has the address of the page on which the customer confirms it.
 CONFIRMATION_URL = "confirmation_url"

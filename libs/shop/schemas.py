@@ -49,13 +49,23 @@ class AddressIn(RequestBody):
     zone: Zone
 
 
-class MoneyIn(RequestBody):
-    minor_units: int = Field(
-        gt=0,
+MinorUnits = Annotated[
+    int,
+    Field(
         le=10**12,
         description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
         examples=[4999],
-    )
+    ),
+]
+
+
+class MoneyIn(RequestBody):
+    minor_units: MinorUnits = Field(gt=0)
+    currency: Currency
+
+
+class PriceIn(RequestBody):
+    minor_units: MinorUnits = Field(ge=0)
     currency: Currency
 
 

@@ -40,7 +40,7 @@ def add_product(
     home: HomeOption,
     sku: Annotated[str, typer.Argument(help="Product id (SKU).")],
     price: Annotated[
-        str, typer.Option(help="Unit price in major units: 49.99 for EUR, 500 for JPY.")
+        str, typer.Option(help="Unit price in major units: 49.99 for EUR, 500 for JPY, 0 if free.")
     ],
     name: Annotated[
         str, typer.Option(help="Display name. Defaults to the current name, or else the SKU.")

@@ -21,7 +21,7 @@ from inventory.domain import (
 )
 from shop.fields import ID, TEXT, Sku
 from shop.inventory.v1.inventory_pb2 import DeductStock
-from shop.schemas import MoneyIn, MoneyOut, NewTransactionId, PageToken, TransactionId
+from shop.schemas import MoneyOut, NewTransactionId, PageToken, PriceIn, TransactionId
 from shop.scopes import CATALOGUE
 
 # A request with 1,000 products has about 150 KiB.
@@ -45,7 +45,7 @@ class ProductIn(RequestBody):
         Field(description="The stock keeping unit (SKU) that orders refer to.", examples=["chair"]),
     ]
     name: Annotated[str, TEXT, Field(description="The display name.", examples=["Office chair"])]
-    price: MoneyIn = Field(description="The price of one unit.")
+    price: PriceIn = Field(description="The price of one unit. It may be zero.")
     on_hand: int = Field(
         default=0,
         ge=0,

@@ -27,9 +27,9 @@ class NewProduct:
     def __post_init__(self) -> None:
         ID.check("sku", self.sku)
         TEXT.check("name", self.name)
-        if self.price.minor_units <= 0:
+        if self.price.minor_units < 0:
             raise invalid_field_error(
-                "price.minor_units", f"must be positive, not {self.price.minor_units}"
+                "price.minor_units", f"must be 0 or more, not {self.price.minor_units}"
             )
         if not 0 <= self.on_hand <= MAX_ON_HAND:
             raise invalid_field_error("on_hand", f"must be 0 to {MAX_ON_HAND}, not {self.on_hand}")

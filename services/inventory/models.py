@@ -23,7 +23,7 @@ class Product(Base):
 
     __tablename__ = "products"
     __table_args__ = (
-        CheckConstraint("price_minor > 0", name="products_price_positive"),
+        CheckConstraint("price_minor >= 0", name="products_price_not_negative"),
         CheckConstraint("least(on_hand, reserved, sold) >= 0", name="products_stock_not_negative"),
         CheckConstraint("on_hand + reserved + sold = received", name="products_stock_balanced"),
     )

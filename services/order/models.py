@@ -24,6 +24,9 @@ class OrderRow(Base):
     __table_args__ = (
         # Order ids sort by time: newest first is a backward scan of this index or of the primary key.
         Index("order_view_by_customer", "customer_id", "order_id"),
+        # For the lists by status and by date.
+        Index("order_view_by_status", "status", "placed_at", "order_id"),
+        Index("order_view_by_time", "placed_at", "order_id"),
         # The predicate uses only a column that never changes, which keeps updates cheap.
         Index("order_view_naive", "order_id", postgresql_where=text("coordination = 'naive'")),
     )

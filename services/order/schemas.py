@@ -1,6 +1,7 @@
 """The request and response bodies of the order service's REST API. The gRPC API maps its messages from them."""
 
-from datetime import datetime
+from contextlib import suppress
+from datetime import UTC, date, datetime, time
 from typing import Annotated, Any, Literal
 
 from pydantic import ConfigDict, Field
@@ -204,8 +205,29 @@ def validate_version(version: int, field: str = "as_of") -> int:
     return version
 
 
+def parse_date_or_time(value: str, field: str) -> datetime | None:
+    """Return the time in a filter, or None for an empty string. A date means its start in UTC.
+
+    Raises:
+        InvalidRequestError: If the value is neither an ISO 8601 date nor a timestamp with a time zone.
+    """
+    if not value:
+        return None
+
+    with suppress(ValueError):
+        midnight = datetime.combine(date.fromisoformat(value), time.min, UTC)
+        return validate_timestamp(midnight, field)
+
+    try:
+        at = datetime.fromisoformat(value)
+    except ValueError:
+        requirement = f"must be a date such as 2026-01-31, or a time such as 2026-01-31T12:00:00Z, not {value!r}"
+        raise invalid_field_error(field, requirement) from None
+    return validate_timestamp(at, field)
+
+
 def validate_timestamp(at: datetime, field: str = "as_of") -> datetime:
-    """Return the time with which a client asks for an order's past state. Raises `InvalidRequestError`."""
+    """Return a time that a client has sent. Raises `InvalidRequestError`."""
     if at.tzinfo is None:
         raise invalid_field_error(field, "must have a time zone: append Z for UTC")
 

@@ -1,4 +1,7 @@
-"""The hooks that update a payment's status and the ledger, in a transaction before and after each provider call."""
+"""The hooks that update a payment's status and the ledger, in a transaction before and after each provider call.
+
+A free order has no payment, so the hooks record nothing for it.
+"""
 
 import json
 
@@ -6,7 +9,7 @@ from dockyard import ExecutionMode, PendingError, RejectedError, Transaction
 from dockyard.grpc import to_message
 from payment import domain
 from payment.checkout_step import capture, charge, refund, void, void_in_doubt
-from payment.domain import PaymentStatus, derive_payment_id
+from payment.domain import PaymentStatus, derive_payment_id, is_free
 from payment.models import Payment, Posting
 from shop.expired_keys import refuse_expired_key
 from shop.fields import CARD, CUSTOMER_ID, invalid_field_error
@@ -17,9 +20,12 @@ from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 @charge.before
 async def add_payment(tx: Transaction, request: ChargeCard) -> None:
     amount = Money(request.amount.minor_units, request.amount.currency)
-    if amount.minor_units <= 0:
+    if is_free(request):
+        return
+
+    if amount.minor_units < 0:
         raise invalid_field_error(
-            "amount.minor_units", f"must be positive, not {amount.minor_units}"
+            "amount.minor_units", f"must be 0 or more, not {amount.minor_units}"
         )
     CARD.check("card", request.card)
     await refuse_expired_key(tx, Payment.transaction_id)
@@ -45,6 +51,9 @@ async def record_unconfirmed(tx: Transaction, _: PendingError) -> None:
 
 @charge.after
 async def record_verdict(tx: Transaction, outcome: Charged | RejectedError) -> None:
+    if await _has_no_payment(tx, outcome):
+        return
+
     if isinstance(outcome, RejectedError):
         is_voided = outcome.code in domain.VOIDED_CODES
         status = PaymentStatus.VOIDED if is_voided else PaymentStatus.DECLINED
@@ -59,35 +68,41 @@ async def record_verdict(tx: Transaction, outcome: Charged | RejectedError) -> N
 
 
 @capture.before
-async def start_capture(tx: Transaction, _: Charged) -> None:
-    await _set_status(tx, PaymentStatus.CAPTURING)
+async def start_capture(tx: Transaction, charged: Charged) -> None:
+    if not is_free(charged):
+        await _set_status(tx, PaymentStatus.CAPTURING)
 
 
 @capture.after
-async def record_capture(tx: Transaction, _: Charged) -> None:
-    await _set_status(tx, PaymentStatus.CHARGED)
+async def record_capture(tx: Transaction, charged: Charged) -> None:
+    if not is_free(charged):
+        await _set_status(tx, PaymentStatus.CHARGED)
 
 
 @void.before
 @void_in_doubt.before
-async def start_void(tx: Transaction, _: object) -> None:
-    await _set_status(tx, PaymentStatus.VOIDING)
+async def start_void(tx: Transaction, authorisation: ChargeCard | Charged) -> None:
+    if not is_free(authorisation):
+        await _set_status(tx, PaymentStatus.VOIDING)
 
 
 @void.after
 @void_in_doubt.after
-async def record_void(tx: Transaction, _: object) -> None:
-    await _set_status(tx, PaymentStatus.VOIDED)
+async def record_void(tx: Transaction, authorisation: ChargeCard | Charged) -> None:
+    if not is_free(authorisation):
+        await _set_status(tx, PaymentStatus.VOIDED)
 
 
 @refund.before
-async def start_refund(tx: Transaction, _: Charged) -> None:
-    await _set_status(tx, PaymentStatus.REFUNDING)
+async def start_refund(tx: Transaction, charged: Charged) -> None:
+    if not is_free(charged):
+        await _set_status(tx, PaymentStatus.REFUNDING)
 
 
 @refund.after
-async def record_refund(tx: Transaction, _: Charged) -> None:
-    await _set_status(tx, PaymentStatus.REFUNDED)
+async def record_refund(tx: Transaction, charged: Charged) -> None:
+    if not is_free(charged):
+        await _set_status(tx, PaymentStatus.REFUNDED)
 
 
 @charge.find
@@ -97,6 +112,16 @@ async def find_charge(tx: Transaction) -> Charged | None:
     if payment is None or payment.status != PaymentStatus.CHARGED:
         return None
     return to_message(Charged, payment)
+
+
+async def _has_no_payment(tx: Transaction, outcome: Charged | RejectedError) -> bool:
+    """Return whether an outcome is that of a free order.
+
+    The outcome alone does not tell: a rejection has no amount, and an operator may omit the amount of a real charge.
+    """
+    if isinstance(outcome, Charged) and not is_free(outcome):
+        return False
+    return await tx.session.get(Payment, derive_payment_id(tx.id, tx.step)) is None
 
 
 async def _set_status(tx: Transaction, status: PaymentStatus) -> Payment:

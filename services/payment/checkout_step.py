@@ -1,6 +1,7 @@
 """The payment service's step of a checkout: the charge and its refund, and then try, confirm and cancel.
 
 Each function calls the payment provider, outside any transaction. `bookkeeping` records what they do.
+For a free order, each function succeeds without a call, so no coordination mode has to skip the step.
 """
 
 import math
@@ -8,7 +9,7 @@ from datetime import timedelta
 
 from dockyard import ExternalCall, PendingError, RejectedError
 from dockyard.participant import ManualActionRequiredError
-from payment.domain import derive_payment_id
+from payment.domain import derive_payment_id, is_free
 from payment.labels import LABELS
 from payment.provider import ConfirmationRequiredError
 from payment.service import card_decryptor, provider, service
@@ -29,36 +30,54 @@ from shop.payment.v1.payment_pb2 import ChargeCard, Charged
     service_clients_only=True,
 )
 async def charge(call: ExternalCall, request: ChargeCard) -> Charged:
+    if is_free(request):
+        return Charged(amount=request.amount, account_id=request.account_id)
+
     with provider_span("charge", call):
         return await _request_charge(call, request, capture=True)
 
 
 @charge.compensate
 async def refund(call: ExternalCall, charged: Charged) -> None:
+    if is_free(charged):
+        return
+
     with provider_span("refund", call):
         await provider().refund(charged)
 
 
 @charge.try_
 async def authorise(call: ExternalCall, request: ChargeCard) -> Charged:
+    if is_free(request):
+        return Charged(amount=request.amount, account_id=request.account_id)
+
     with provider_span("authorise", call):
         return await _request_charge(call, request, capture=False)
 
 
 @charge.confirm
 async def capture(call: ExternalCall, charged: Charged) -> None:
+    if is_free(charged):
+        return
+
     with provider_span("capture", call):
         await provider().capture(charged)
 
 
 @charge.cancel
 async def void(call: ExternalCall, charged: Charged) -> None:
+    if is_free(charged):
+        return
+
     with provider_span("void", call):
         await provider().void(charged)
 
 
 @charge.cancel_in_doubt
 async def void_in_doubt(call: ExternalCall, request: ChargeCard) -> None:
+    if is_free(request):
+        return
+
     with provider_span("void", call):
         await provider().void(describe_charge(call, request))
 

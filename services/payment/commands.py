@@ -10,7 +10,7 @@ from dockyard.erasure import ErasureRequest
 from payment.checkout_step import charge
 from payment.models import Account
 from payment.service import card_encryptor, service
-from shop.fields import CUSTOMER_ID, TEXT
+from shop.fields import CUSTOMER_ID, TEXT, invalid_field_error
 from shop.payment.v1.payment_pb2 import ChargeCard, Charged
 
 
@@ -18,6 +18,11 @@ async def charge_directly(
     request: ChargeCard, *, transaction_id: str | None, key: str | None = None
 ) -> Charged:
     """Charge a plain card token outside a checkout. The stored request has only the encrypted token."""
+    if request.amount.minor_units <= 0:
+        raise invalid_field_error(
+            "amount.minor_units", f"must be positive, not {request.amount.minor_units}"
+        )
+
     owner_id = transaction_id
     if transaction_id is None and key is not None:
         owner_id = charge.transaction_id_for(key)

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from shop.payment.v1.payment_pb2 import ChargeCard, Charged
+
 MERCHANT_ACCOUNT = "merchant"
 # The code of an authorisation that the provider rejects because its void arrived first.
 AUTHORISATION_VOIDED = "authorisation-voided"
@@ -99,6 +101,11 @@ def transition(
             )
         case _:
             return None
+
+
+def is_free(charge: ChargeCard | Charged) -> bool:
+    """Return whether a charge is that of a free order. It has no payment, and the provider never gets it."""
+    return charge.amount.minor_units == 0
 
 
 def customer_account(account_id: str) -> str:

@@ -1,4 +1,4 @@
-"""The rule for a sale: an order counts from its confirmation until its cancellation, on the UTC day of its placement."""
+"""The rule for a sale: an order counts from its confirmation until its cancellation, on the UTC day it was placed."""
 
 from collections import Counter
 from datetime import UTC, date
@@ -16,7 +16,7 @@ class SoldLine(msgspec.Struct):
 
 
 class Sale(msgspec.Struct):
-    """What an order adds to the totals. Only its first message says that, so it is kept until the order is final."""
+    """An order's share of the totals. Only its first message has it, so it is kept until the order is final."""
 
     day: date
     currency: str

@@ -79,6 +79,11 @@ class ShipmentOut(ResponseBody):
     booked_at: datetime
 
 
+class ShipmentPageOut(ResponseBody):
+    shipments: list[ShipmentOut]
+    next_page_token: str
+
+
 class BookingCancellationOut(ResponseBody):
     transaction_id: str
     shipment_id: str
@@ -108,6 +113,21 @@ async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
     request = to_message(shipping_pb2.BookShipment, body)
     booking = await checkout_step.book(request, transaction_id=body.transaction_id, key=key)
     return await get_shipment(booking.shipment_id)
+
+
+@router.get("/waiting-shipments", dependencies=[DISPATCH_STAFF])
+async def list_waiting_shipments(
+    page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
+) -> ShipmentPageOut:
+    """List the shipments that wait for dispatch, earliest `ship_date` first.
+
+    Their status is `released`: the order is confirmed, and the carrier does not have the parcel yet. `transaction_id`
+    is the order's id.
+    """
+    shipments, next_page_token = await queries.list_waiting_shipments(page_token, page_size)
+    return ShipmentPageOut(
+        shipments=ShipmentOut.from_objects(shipments), next_page_token=next_page_token
+    )
 
 
 @router.get("/shipments/{shipment_id}", dependencies=[DISPATCH_STAFF])

@@ -9,6 +9,7 @@ from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
 from shipping import checkout_step, commands, queries
 from shipping.domain import ShipmentStatus
+from shipping.models import Shipment
 from shop.fields import ID, nested_in
 from shop.schemas import resolve_page_size
 from shop.scopes import CARRIERS, DISPATCH
@@ -46,6 +47,16 @@ class ShippingServicer(ShippingServiceServicer):
         return pb.GetShipmentResponse(shipment=shipment)
 
     @allow_users(DISPATCH)
+    async def ListWaitingShipments(
+        self, request: pb.ListWaitingShipmentsRequest, context: ServicerContext
+    ) -> pb.ListWaitingShipmentsResponse:
+        page_size = resolve_page_size(request.page_size)
+        page, next_page_token = await queries.list_waiting_shipments(request.page_token, page_size)
+
+        shipments = [_to_shipment_message(shipment) for shipment in page]
+        return pb.ListWaitingShipmentsResponse(shipments=shipments, next_page_token=next_page_token)
+
+    @allow_users(DISPATCH)
     async def BookShipment(
         self, request: pb.BookShipmentRequest, context: ServicerContext
     ) -> pb.BookShipmentResponse:
@@ -74,7 +85,10 @@ class ShippingServicer(ShippingServiceServicer):
 
 async def _get_shipment(shipment_id: str) -> pb.Shipment:
     shipment = await queries.get_shipment(shipment_id)
+    return _to_shipment_message(shipment)
 
+
+def _to_shipment_message(shipment: Shipment) -> pb.Shipment:
     # The protobuf enum has no HELD value. BOOKED is the closest: it also means that the order is not confirmed yet.
     status = ShipmentStatus.BOOKED if shipment.status == ShipmentStatus.HELD else shipment.status
     return to_message(

@@ -2,7 +2,15 @@
 
 from datetime import date, datetime
 
-from sqlalchemy import CheckConstraint, DateTime, ForeignKey, ForeignKeyConstraint, Text
+from sqlalchemy import (
+    CheckConstraint,
+    DateTime,
+    ForeignKey,
+    ForeignKeyConstraint,
+    Index,
+    Text,
+    text,
+)
 from sqlalchemy.dialects.postgresql import JSONB
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, registry, relationship
 
@@ -58,6 +66,13 @@ class Shipment(Base):
     __tablename__ = "shipments"
     __table_args__ = (
         CheckConstraint("status IN ('held', 'booked', 'released', 'dispatched', 'cancelled')"),
+        # Has only the shipments that wait for dispatch, so it stays small however many have left.
+        Index(
+            "shipments_waiting",
+            "ship_date",
+            "shipment_id",
+            postgresql_where=text("status = 'released'"),
+        ),
     )
 
     shipment_id: Mapped[str] = mapped_column(primary_key=True)

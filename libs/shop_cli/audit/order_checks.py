@@ -161,8 +161,9 @@ def check_g3_confirmed_orders_fulfilled(
 ) -> Iterator[GuaranteeViolation]:
     """Check that each confirmed order has one unrefunded charge, one stock deduction and one active shipment.
 
-    The charge must equal the order's total, and the deduction must match its lines. An order whose cancellation is
-    parked is left out: some of its steps are already undone, and the audit reports the parked saga.
+    The charge must equal the order's total, and the deduction must match its lines. A free order must have no charge.
+    An order whose cancellation is parked is left out: some of its steps are already undone, and the audit reports the
+    parked saga.
     """
     for order in records.orders:
         if (
@@ -176,6 +177,13 @@ def check_g3_confirmed_orders_fulfilled(
 
 def _check_charged(order: OrderRecord, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
     charges = index.charges.get(order.order_id, ())
+    if order.total_minor == 0:
+        for charge in charges:
+            message = f"free, but the provider has a charge of {Money(charge.amount_minor, charge.currency)}"
+            ids = (order.order_id, charge.charge_id)
+            yield GuaranteeViolation("G3", "free-order-charged", ids, message)
+        return
+
     unrefunded = [
         charge for charge in charges if charge.captured_minor and charge.refunded_minor == 0
     ]

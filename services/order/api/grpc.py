@@ -12,10 +12,11 @@ from dockyard.grpc import to_message
 from dockyard.validation import IDEMPOTENCY_KEY
 from order.api import erasure, ordering
 from order.api.watching import follow_order, stream_slot
-from order.domain import ORCHESTRATED, Order, OrderRequest
+from order.domain import ORCHESTRATED, Order, OrderRequest, OrderStatus
 from order.limits.rate_limit import use_order_quota
 from order.products.availability import availability
 from order.read import queries
+from order.read.listing import OrderFilter
 from order.read.ownership import get_accessible_order
 from order.schemas import (
     DEFAULT_CANCEL_REASON,
@@ -87,7 +88,8 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
                 version = validate_version(request.version, "version")
                 past = await queries.get_past_order(order_id, version=version)
             case "time":
-                past = await queries.get_past_order(order_id, time=_parse_timestamp(request.time))
+                time = _parse_timestamp(request.time, "time")
+                past = await queries.get_past_order(order_id, time=time)
             case _:
                 order, position = await queries.get_order(order_id, parse_position(request.after))
                 return to_message(order_pb2.GetOrderResponse, order=order, position=str(position))
@@ -99,7 +101,7 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
         self, request: order_pb2.ListOrdersRequest, context: Any
     ) -> order_pb2.ListOrdersResponse:
         page, position = await queries.list_orders(
-            request.customer_id,
+            _parse_order_filter(request),
             resolve_page_size(request.page_size),
             request.page_token,
             parse_position(request.after),
@@ -225,8 +227,36 @@ def _to_history_event(event: RecordedEvent) -> order_pb2.HistoryEvent:
     return to_message(order_pb2.HistoryEvent, event, data_json=event.json)
 
 
-def _parse_timestamp(timestamp: Timestamp) -> datetime:
+def _parse_order_filter(request: order_pb2.ListOrdersRequest) -> OrderFilter:
+    placed_from = placed_before = None
+    if request.HasField("placed_from"):
+        placed_from = _parse_timestamp(request.placed_from, "placed_from")
+    if request.HasField("placed_before"):
+        placed_before = _parse_timestamp(request.placed_before, "placed_before")
+
+    return OrderFilter(
+        customer_id=request.customer_id,
+        status=_parse_status(request.status),
+        placed_from=placed_from,
+        placed_before=placed_before,
+    )
+
+
+def _parse_status(number: order_pb2.OrderStatus.ValueType) -> OrderStatus | None:
+    if number == order_pb2.ORDER_STATUS_UNSPECIFIED:
+        return None
+
     try:
-        return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC), "time")
+        name = order_pb2.OrderStatus.Name(number)
+    except ValueError:
+        raise invalid_field_error(
+            "status", f"must be a value of OrderStatus, not {number}"
+        ) from None
+    return OrderStatus[name.removeprefix("ORDER_STATUS_")]
+
+
+def _parse_timestamp(timestamp: Timestamp, field: str) -> datetime:
+    try:
+        return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC), field)
     except ValueError, OverflowError:
-        raise invalid_field_error("time", "must be a valid timestamp") from None
+        raise invalid_field_error(field, "must be a valid timestamp") from None

@@ -12,17 +12,20 @@ from typing import Annotated, Any
 import msgspec
 from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, Response, Security
 from fastapi.sse import EventSourceResponse, ServerSentEvent
+from pydantic import WithJsonSchema
 
 from dockyard import IdempotencyKey, RecordedEvent, UnavailableError, anonymous, authenticate
 from dockyard.http import StrictJsonRoute, parse_prefer_wait
 from dockyard.request import Priority
 from dockyard.resilience import priority
+from dockyard.validation import StringConstraint
 from order.api import erasure, ordering
 from order.api.watching import follow_order, stream_slot
 from order.domain import Order, OrderRequest, OrderStatus
 from order.limits.rate_limit import use_order_quota
 from order.products.availability import ProductAvailability, ProductPage, availability
 from order.read import queries
+from order.read.listing import OrderFilter
 from order.read.ownership import get_accessible_order
 from order.schemas import (
     MAX_VERSION,
@@ -37,6 +40,7 @@ from order.schemas import (
     OrderTimelineOut,
     ProductAvailabilityOut,
     ProductPageOut,
+    parse_date_or_time,
     validate_timestamp,
     validate_version,
 )
@@ -48,6 +52,9 @@ from shop.schemas import PAGE_SIZE, PageSize, PageToken
 from shop.scopes import CUSTOMERS
 
 REPLAYED_HEADER = "Idempotent-Replayed"
+DATE_OR_TIME = StringConstraint(
+    40, r"^[0-9TZ:.+-]+$", "an ISO 8601 date or time, such as 2026-01-31; in a URL, write + as %2B"
+)
 
 OrderId = Annotated[str, ID, generated_id_field("order_id", "an order", "ord")]
 ErasureId = Annotated[str, ID, generated_id_field("erasure_id", "an erasure", "era")]
@@ -60,6 +67,21 @@ PreferHeader = Annotated[
     ),
 ]
 CustomerFilter = Annotated[str, CUSTOMER_ID.optional]
+StatusFilter = Annotated[
+    OrderStatus | None,
+    WithJsonSchema({"type": "string", "enum": [status.value for status in OrderStatus]}),
+    Query(description="Filter by the current status."),
+]
+PlacedFromFilter = Annotated[
+    str,
+    DATE_OR_TIME.optional,
+    Query(
+        description="Only orders placed at or after this date (`2026-01-31`, in UTC) or time (`2026-01-31T12:00:00Z`)."
+    ),
+]
+PlacedBeforeFilter = Annotated[
+    str, DATE_OR_TIME.optional, Query(description="Only orders placed before this date or time.")
+]
 LastEventIdHeader = Annotated[
     int,
     Header(
@@ -218,13 +240,29 @@ async def get_order(
     return order
 
 
-@router.get("/orders", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
-async def list_orders(
-    response: Response,
+async def parse_order_filter(
     customer: CustomerFilter = "",
     id_prefix: Annotated[
         str, ID.optional, Query(description="Filter by the start of the order id.")
     ] = "",
+    status: StatusFilter = None,
+    placed_from: PlacedFromFilter = "",
+    placed_before: PlacedBeforeFilter = "",
+) -> OrderFilter:
+    """Return the filters in the query of a request for a list of orders."""
+    return OrderFilter(
+        customer_id=customer,
+        id_prefix=id_prefix,
+        status=status,
+        placed_from=parse_date_or_time(placed_from, "placed_from"),
+        placed_before=parse_date_or_time(placed_before, "placed_before"),
+    )
+
+
+@router.get("/orders", responses=READ_RESPONSES, dependencies=[SHEDDABLE])
+async def list_orders(
+    response: Response,
+    filters: Annotated[OrderFilter, Depends(parse_order_filter)],
     up_to_date: Annotated[
         bool, Query(description="Include every order that was placed before this request.")
     ] = False,
@@ -234,11 +272,12 @@ async def list_orders(
 ) -> OrderPageOut:
     """List the caller's orders, newest first.
 
-    With the scope `staff:orders`, list the orders of all customers, or of the one in `customer`.
+    With the scope `staff:orders`, list the orders of all customers, or of the one in `customer`. An order must match
+    all filters. Send the same filters with each page.
     """
     min_position = parse_position(after)
     page, position = await queries.list_orders(
-        customer, page_size, page_token, None if up_to_date else min_position, id_prefix
+        filters, page_size, page_token, None if up_to_date else min_position
     )
 
     response.headers[POSITION_HEADER] = str(position)

@@ -14,12 +14,12 @@ from sqlalchemy import Row, Select, literal, select, true
 from sqlalchemy.orm import aliased
 
 from dockyard import InvalidRequestError, RecordedEvent, UnavailableError
-from dockyard.http import decode_page_token, encode_page_token
 from dockyard.request import current_request
 from order.checkout.coordinator import sagas
 from order.checkout.modes import select_parked_reason
 from order.domain import Order
 from order.models import OrderRow
+from order.read.listing import OrderFilter
 from order.read.ownership import get_accessible_order, is_staff, require_access
 from order.read.projection import order_view
 from order.read.redaction import PARKED_REASON, hide_internal_details, hide_internal_message
@@ -68,36 +68,29 @@ async def get_history(order_id: str) -> Sequence[RecordedEvent]:
 
 
 async def list_orders(
-    customer_id: str, limit: int, page_token: str, after: int | None, id_prefix: str = ""
+    filters: OrderFilter, limit: int, page_token: str, after: int | None
 ) -> tuple[OrderPageOut, int]:
     """Return a page of the orders that the caller may access, newest first.
 
-    `customer_id` and `id_prefix` are optional filters. If `after` is None, the page reflects all earlier writes.
+    If `after` is None, the page reflects all earlier writes. The filters apply to the read model, so a quarantined
+    order is found by its last projected status, and returned with its current status.
 
     Raises:
         UnavailableError: If the read model does not reach position `after` in time.
     """
-    page = select(OrderRow).order_by(OrderRow.order_id.desc()).limit(limit + 1)
-    if before := decode_page_token(page_token, "orders", customer_id):
-        page = page.where(OrderRow.order_id < before)
-    if customer_id:
-        page = page.where(OrderRow.customer_id == customer_id)
-    if id_prefix:
-        # A range, so that the primary key is used. No character of an id sorts after the tilde.
-        page = page.where(OrderRow.order_id >= id_prefix, OrderRow.order_id < f"{id_prefix}~")
+    page = filters.select_page(page_token, limit + 1)
     if not is_staff():
         page = page.where(OrderRow.customer_id == current_customer_id())
 
     await _catch_up(after)
-    position, rows = await _query(page)
+    position, rows = await _query(page, filters.sort_columns)
 
     listed = []
     for row in rows[:limit]:
         order = await _newest_state(row)
         listed.append(_to_response(order, row.parked_reason))
 
-    last_id = listed[-1].order_id if len(rows) > limit else ""
-    next_page_token = encode_page_token(last_id, "orders", customer_id)
+    next_page_token = filters.token_after(rows[limit - 1].order) if len(rows) > limit else ""
     return OrderPageOut(orders=listed, next_page_token=next_page_token), position
 
 
@@ -124,7 +117,9 @@ async def _catch_up(position: int | None) -> None:
         raise invalid_position_error(str(position)) from None
 
 
-async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[*tuple[Any, ...]]]]:
+async def _query(
+    page: Select[Any], sort_columns: Sequence[str] = ()
+) -> tuple[int, Sequence[Row[*tuple[Any, ...]]]]:
     """Return the read model's position and a page of its orders, both from one snapshot."""
     order = aliased(OrderRow, page.subquery(), name="order")
     reached = select(order_view.checkpoint.label("position")).subquery()
@@ -136,7 +131,7 @@ async def _query(page: Select[Any]) -> tuple[int, Sequence[Row[*tuple[Any, ...]]
             select_parked_reason(order.order_id).label("parked_reason"),
         )
         .outerjoin_from(reached, order, true())
-        .order_by(order.order_id.desc())
+        .order_by(*(getattr(order, name).desc() for name in sort_columns))
     )
 
     async with service.session() as session:

@@ -44,6 +44,8 @@ def announce(order_id: str, event: domain.OrderEvent) -> Message | None:
     if isinstance(event, domain.OrderPlaced):
         prices = [line for line in event.lines if line.unit_price is not None]
         return to_message(events_pb2.OrderPlaced, event, unit_prices=prices)
+    if isinstance(event, domain.OrderCancelled):
+        return to_message(events_pb2.OrderCancelled, event, order_id=order_id, reason=None)
 
     message: Message = to_message(message_type, event, order_id=order_id)
     return message

@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bshop/events/v1/events.proto\x12\x0eshop.events.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"\xed\x01\n\x0bOrderPlaced\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12#\n\x05lines\x18\x03 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12$\n\x05total\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12&\n\x02\x61t\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\x0bunit_prices\x18\x07 \x03(\x0b\x32\x19.shop.events.v1.UnitPrice\"C\n\tUnitPrice\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12)\n\nunit_price\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"J\n\x0eOrderConfirmed\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Y\n\rOrderRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"X\n\x0eOrderCancelled\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampJ\x04\x08\x02\x10\x03R\x06reason\"]\n\x0cOrderShipped\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"b\n\rProductListed\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x86\x01\n\x12ShipmentDispatched\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\r\n\x05label\x18\x04 \x01(\t\x12&\n\x02\x61t\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestampb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bshop/events/v1/events.proto\x12\x0eshop.events.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"\xed\x01\n\x0bOrderPlaced\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12#\n\x05lines\x18\x03 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12$\n\x05total\x18\x04 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12&\n\x02\x61t\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\x0bunit_prices\x18\x07 \x03(\x0b\x32\x19.shop.events.v1.UnitPrice\"C\n\tUnitPrice\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12)\n\nunit_price\x18\x02 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"J\n\x0eOrderConfirmed\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Y\n\rOrderRejected\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"Z\n\x0eOrderCancelled\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"]\n\x0cOrderShipped\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"b\n\rProductListed\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x86\x01\n\x12ShipmentDispatched\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\r\n\x05label\x18\x04 \x01(\t\x12&\n\x02\x61t\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestampb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,11 +42,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ORDERREJECTED']._serialized_start=494
   _globals['_ORDERREJECTED']._serialized_end=583
   _globals['_ORDERCANCELLED']._serialized_start=585
-  _globals['_ORDERCANCELLED']._serialized_end=673
-  _globals['_ORDERSHIPPED']._serialized_start=675
-  _globals['_ORDERSHIPPED']._serialized_end=768
-  _globals['_PRODUCTLISTED']._serialized_start=770
-  _globals['_PRODUCTLISTED']._serialized_end=868
-  _globals['_SHIPMENTDISPATCHED']._serialized_start=871
-  _globals['_SHIPMENTDISPATCHED']._serialized_end=1005
+  _globals['_ORDERCANCELLED']._serialized_end=675
+  _globals['_ORDERSHIPPED']._serialized_start=677
+  _globals['_ORDERSHIPPED']._serialized_end=770
+  _globals['_PRODUCTLISTED']._serialized_start=772
+  _globals['_PRODUCTLISTED']._serialized_end=870
+  _globals['_SHIPMENTDISPATCHED']._serialized_start=873
+  _globals['_SHIPMENTDISPATCHED']._serialized_end=1007
 # @@protoc_insertion_point(module_scope)

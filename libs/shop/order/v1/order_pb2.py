@@ -26,15 +26,15 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19shop/order/v1/order.proto\x12\rshop.order.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"V\n\nPricedLine\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x10\n\x08quantity\x18\x02 \x01(\x05\x12)\n\nunit_price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"\xc3\x03\n\x05Order\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12*\n\x06status\x18\x03 \x01(\x0e\x32\x1a.shop.order.v1.OrderStatus\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12(\n\x05lines\x18\x06 \x03(\x0b\x32\x19.shop.order.v1.PricedLine\x12$\n\x05total\x18\x07 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12(\n\x07ship_to\x18\x08 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12-\n\tplaced_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nupdated_at\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07version\x18\x0b \x01(\x05\x12\x15\n\rparked_reason\x18\x0c \x01(\t\x12@\n\x14payment_confirmation\x18\r \x01(\x0b\x32\".shop.order.v1.PaymentConfirmation\"R\n\x13PaymentConfirmation\x12\x0b\n\x03url\x18\x01 \x01(\t\x12.\n\nexpires_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xbb\x01\n\x11PlaceOrderRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12#\n\x05lines\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12\x12\n\ncard_token\x18\x03 \x01(\t\x12(\n\x07ship_to\x18\x04 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12\x14\n\x0cwait_seconds\x18\x06 \x01(\x05\"K\n\x12PlaceOrderResponse\x12#\n\x05order\x18\x01 \x01(\x0b\x32\x14.shop.order.v1.Order\x12\x10\n\x08position\x18\x02 \x01(\t\"z\n\x0fGetOrderRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\x11\n\x07version\x18\x03 \x01(\x05H\x00\x12*\n\x04time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampH\x00\x42\x07\n\x05\x61s_of\"I\n\x10GetOrderResponse\x12#\n\x05order\x18\x01 \x01(\x0b\x32\x14.shop.order.v1.Order\x12\x10\n\x08position\x18\x02 \x01(\t\"^\n\x11ListOrdersRequest\x12\x13\n\x0b\x63ustomer_id\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"e\n\x12ListOrdersResponse\x12$\n\x06orders\x18\x01 \x03(\x0b\x32\x14.shop.order.v1.Order\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08position\x18\x03 \x01(\t\"q\n\x0cHistoryEvent\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x11\n\tdata_json\x18\x03 \x01(\t\x12/\n\x0brecorded_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"*\n\x16GetOrderHistoryRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\"X\n\x17GetOrderHistoryResponse\x12+\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x1b.shop.order.v1.HistoryEvent\x12\x10\n\x08position\x18\x02 \x01(\t\"<\n\x11WatchOrderRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x15\n\rafter_version\x18\x02 \x01(\x05\"`\n\x12WatchOrderResponse\x12,\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x1b.shop.order.v1.HistoryEventH\x00\x12\x12\n\x08\x66inished\x18\x02 \x01(\x08H\x00\x42\x08\n\x06update\"\x9a\x01\n\rTimelineEntry\x12&\n\x02\x61t\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07service\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\x0c\n\x04step\x18\x04 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x05 \x01(\x05\x12\x0e\n\x06\x64\x65tail\x18\x06 \x01(\t\x12\x0c\n\x04kind\x18\x07 \x01(\t\"\x8a\x01\n\x0cHoldInterval\x12\x13\n\x0b\x64\x65scription\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\x12)\n\x05since\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"+\n\x17GetOrderTimelineRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\"\x82\x02\n\x18GetOrderTimelineResponse\x12\r\n\x05state\x18\x01 \x01(\t\x12\x11\n\twaits_for\x18\x02 \x01(\t\x12-\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x1c.shop.order.v1.TimelineEntry\x12\x14\n\x0c\x63oordination\x18\x04 \x01(\t\x12*\n\x05holds\x18\x05 \x03(\x0b\x32\x1b.shop.order.v1.HoldInterval\x12/\n\x0bwaits_since\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08position\x18\x07 \x01(\t\x12\x10\n\x08trace_id\x18\x08 \x01(\t\"e\n\x12\x43\x61ncelOrderRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x10\n\x08order_id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x14\n\x0cwait_seconds\x18\x04 \x01(\x05\"L\n\x13\x43\x61ncelOrderResponse\x12#\n\x05order\x18\x01 \x01(\x0b\x32\x14.shop.order.v1.Order\x12\x10\n\x08position\x18\x02 \x01(\t*\xb2\x01\n\x0bOrderStatus\x12\x1c\n\x18ORDER_STATUS_UNSPECIFIED\x10\x00\x12\x18\n\x14ORDER_STATUS_PENDING\x10\x01\x12\x1a\n\x16ORDER_STATUS_CONFIRMED\x10\x02\x12\x18\n\x14ORDER_STATUS_SHIPPED\x10\x03\x12\x19\n\x15ORDER_STATUS_REJECTED\x10\x04\x12\x1a\n\x16ORDER_STATUS_CANCELLED\x10\x05\x32\xf3\x04\n\x0cOrderService\x12Q\n\nPlaceOrder\x12 .shop.order.v1.PlaceOrderRequest\x1a!.shop.order.v1.PlaceOrderResponse\x12K\n\x08GetOrder\x12\x1e.shop.order.v1.GetOrderRequest\x1a\x1f.shop.order.v1.GetOrderResponse\x12Q\n\nListOrders\x12 .shop.order.v1.ListOrdersRequest\x1a!.shop.order.v1.ListOrdersResponse\x12`\n\x0fGetOrderHistory\x12%.shop.order.v1.GetOrderHistoryRequest\x1a&.shop.order.v1.GetOrderHistoryResponse\x12S\n\nWatchOrder\x12 .shop.order.v1.WatchOrderRequest\x1a!.shop.order.v1.WatchOrderResponse0\x01\x12\x63\n\x10GetOrderTimeline\x12&.shop.order.v1.GetOrderTimelineRequest\x1a\'.shop.order.v1.GetOrderTimelineResponse\x12T\n\x0b\x43\x61ncelOrder\x12!.shop.order.v1.CancelOrderRequest\x1a\".shop.order.v1.CancelOrderResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19shop/order/v1/order.proto\x12\rshop.order.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"V\n\nPricedLine\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x10\n\x08quantity\x18\x02 \x01(\x05\x12)\n\nunit_price\x18\x03 \x01(\x0b\x32\x15.shop.kernel.v1.Money\"\xc3\x03\n\x05Order\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63ustomer_id\x18\x02 \x01(\t\x12*\n\x06status\x18\x03 \x01(\x0e\x32\x1a.shop.order.v1.OrderStatus\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12(\n\x05lines\x18\x06 \x03(\x0b\x32\x19.shop.order.v1.PricedLine\x12$\n\x05total\x18\x07 \x01(\x0b\x32\x15.shop.kernel.v1.Money\x12(\n\x07ship_to\x18\x08 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12-\n\tplaced_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nupdated_at\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07version\x18\x0b \x01(\x05\x12\x15\n\rparked_reason\x18\x0c \x01(\t\x12@\n\x14payment_confirmation\x18\r \x01(\x0b\x32\".shop.order.v1.PaymentConfirmation\"R\n\x13PaymentConfirmation\x12\x0b\n\x03url\x18\x01 \x01(\t\x12.\n\nexpires_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xbb\x01\n\x11PlaceOrderRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12#\n\x05lines\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12\x12\n\ncard_token\x18\x03 \x01(\t\x12(\n\x07ship_to\x18\x04 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x14\n\x0c\x63oordination\x18\x05 \x01(\t\x12\x14\n\x0cwait_seconds\x18\x06 \x01(\x05\"K\n\x12PlaceOrderResponse\x12#\n\x05order\x18\x01 \x01(\x0b\x32\x14.shop.order.v1.Order\x12\x10\n\x08position\x18\x02 \x01(\t\"z\n\x0fGetOrderRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\x11\n\x07version\x18\x03 \x01(\x05H\x00\x12*\n\x04time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampH\x00\x42\x07\n\x05\x61s_of\"I\n\x10GetOrderResponse\x12#\n\x05order\x18\x01 \x01(\x0b\x32\x14.shop.order.v1.Order\x12\x10\n\x08position\x18\x02 \x01(\t\"\xee\x01\n\x11ListOrdersRequest\x12\x13\n\x0b\x63ustomer_id\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\x12*\n\x06status\x18\x05 \x01(\x0e\x32\x1a.shop.order.v1.OrderStatus\x12/\n\x0bplaced_from\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x31\n\rplaced_before\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"e\n\x12ListOrdersResponse\x12$\n\x06orders\x18\x01 \x03(\x0b\x32\x14.shop.order.v1.Order\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08position\x18\x03 \x01(\t\"q\n\x0cHistoryEvent\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x11\n\tdata_json\x18\x03 \x01(\t\x12/\n\x0brecorded_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"*\n\x16GetOrderHistoryRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\"X\n\x17GetOrderHistoryResponse\x12+\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x1b.shop.order.v1.HistoryEvent\x12\x10\n\x08position\x18\x02 \x01(\t\"<\n\x11WatchOrderRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\x12\x15\n\rafter_version\x18\x02 \x01(\x05\"`\n\x12WatchOrderResponse\x12,\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x1b.shop.order.v1.HistoryEventH\x00\x12\x12\n\x08\x66inished\x18\x02 \x01(\x08H\x00\x42\x08\n\x06update\"\x9a\x01\n\rTimelineEntry\x12&\n\x02\x61t\x18\x01 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07service\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\x0c\n\x04step\x18\x04 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x05 \x01(\x05\x12\x0e\n\x06\x64\x65tail\x18\x06 \x01(\t\x12\x0c\n\x04kind\x18\x07 \x01(\t\"\x8a\x01\n\x0cHoldInterval\x12\x13\n\x0b\x64\x65scription\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\x12)\n\x05since\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"+\n\x17GetOrderTimelineRequest\x12\x10\n\x08order_id\x18\x01 \x01(\t\"\x82\x02\n\x18GetOrderTimelineResponse\x12\r\n\x05state\x18\x01 \x01(\t\x12\x11\n\twaits_for\x18\x02 \x01(\t\x12-\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x1c.shop.order.v1.TimelineEntry\x12\x14\n\x0c\x63oordination\x18\x04 \x01(\t\x12*\n\x05holds\x18\x05 \x03(\x0b\x32\x1b.shop.order.v1.HoldInterval\x12/\n\x0bwaits_since\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08position\x18\x07 \x01(\t\x12\x10\n\x08trace_id\x18\x08 \x01(\t\"e\n\x12\x43\x61ncelOrderRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x10\n\x08order_id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x14\n\x0cwait_seconds\x18\x04 \x01(\x05\"L\n\x13\x43\x61ncelOrderResponse\x12#\n\x05order\x18\x01 \x01(\x0b\x32\x14.shop.order.v1.Order\x12\x10\n\x08position\x18\x02 \x01(\t*\xb2\x01\n\x0bOrderStatus\x12\x1c\n\x18ORDER_STATUS_UNSPECIFIED\x10\x00\x12\x18\n\x14ORDER_STATUS_PENDING\x10\x01\x12\x1a\n\x16ORDER_STATUS_CONFIRMED\x10\x02\x12\x18\n\x14ORDER_STATUS_SHIPPED\x10\x03\x12\x19\n\x15ORDER_STATUS_REJECTED\x10\x04\x12\x1a\n\x16ORDER_STATUS_CANCELLED\x10\x05\x32\xf3\x04\n\x0cOrderService\x12Q\n\nPlaceOrder\x12 .shop.order.v1.PlaceOrderRequest\x1a!.shop.order.v1.PlaceOrderResponse\x12K\n\x08GetOrder\x12\x1e.shop.order.v1.GetOrderRequest\x1a\x1f.shop.order.v1.GetOrderResponse\x12Q\n\nListOrders\x12 .shop.order.v1.ListOrdersRequest\x1a!.shop.order.v1.ListOrdersResponse\x12`\n\x0fGetOrderHistory\x12%.shop.order.v1.GetOrderHistoryRequest\x1a&.shop.order.v1.GetOrderHistoryResponse\x12S\n\nWatchOrder\x12 .shop.order.v1.WatchOrderRequest\x1a!.shop.order.v1.WatchOrderResponse0\x01\x12\x63\n\x10GetOrderTimeline\x12&.shop.order.v1.GetOrderTimelineRequest\x1a\'.shop.order.v1.GetOrderTimelineResponse\x12T\n\x0b\x43\x61ncelOrder\x12!.shop.order.v1.CancelOrderRequest\x1a\".shop.order.v1.CancelOrderResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.order.v1.order_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ORDERSTATUS']._serialized_start=2592
-  _globals['_ORDERSTATUS']._serialized_end=2770
+  _globals['_ORDERSTATUS']._serialized_start=2737
+  _globals['_ORDERSTATUS']._serialized_end=2915
   _globals['_PRICEDLINE']._serialized_start=106
   _globals['_PRICEDLINE']._serialized_end=192
   _globals['_ORDER']._serialized_start=195
@@ -49,32 +49,32 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETORDERREQUEST']._serialized_end=1121
   _globals['_GETORDERRESPONSE']._serialized_start=1123
   _globals['_GETORDERRESPONSE']._serialized_end=1196
-  _globals['_LISTORDERSREQUEST']._serialized_start=1198
-  _globals['_LISTORDERSREQUEST']._serialized_end=1292
-  _globals['_LISTORDERSRESPONSE']._serialized_start=1294
-  _globals['_LISTORDERSRESPONSE']._serialized_end=1395
-  _globals['_HISTORYEVENT']._serialized_start=1397
-  _globals['_HISTORYEVENT']._serialized_end=1510
-  _globals['_GETORDERHISTORYREQUEST']._serialized_start=1512
-  _globals['_GETORDERHISTORYREQUEST']._serialized_end=1554
-  _globals['_GETORDERHISTORYRESPONSE']._serialized_start=1556
-  _globals['_GETORDERHISTORYRESPONSE']._serialized_end=1644
-  _globals['_WATCHORDERREQUEST']._serialized_start=1646
-  _globals['_WATCHORDERREQUEST']._serialized_end=1706
-  _globals['_WATCHORDERRESPONSE']._serialized_start=1708
-  _globals['_WATCHORDERRESPONSE']._serialized_end=1804
-  _globals['_TIMELINEENTRY']._serialized_start=1807
-  _globals['_TIMELINEENTRY']._serialized_end=1961
-  _globals['_HOLDINTERVAL']._serialized_start=1964
-  _globals['_HOLDINTERVAL']._serialized_end=2102
-  _globals['_GETORDERTIMELINEREQUEST']._serialized_start=2104
-  _globals['_GETORDERTIMELINEREQUEST']._serialized_end=2147
-  _globals['_GETORDERTIMELINERESPONSE']._serialized_start=2150
-  _globals['_GETORDERTIMELINERESPONSE']._serialized_end=2408
-  _globals['_CANCELORDERREQUEST']._serialized_start=2410
-  _globals['_CANCELORDERREQUEST']._serialized_end=2511
-  _globals['_CANCELORDERRESPONSE']._serialized_start=2513
-  _globals['_CANCELORDERRESPONSE']._serialized_end=2589
-  _globals['_ORDERSERVICE']._serialized_start=2773
-  _globals['_ORDERSERVICE']._serialized_end=3400
+  _globals['_LISTORDERSREQUEST']._serialized_start=1199
+  _globals['_LISTORDERSREQUEST']._serialized_end=1437
+  _globals['_LISTORDERSRESPONSE']._serialized_start=1439
+  _globals['_LISTORDERSRESPONSE']._serialized_end=1540
+  _globals['_HISTORYEVENT']._serialized_start=1542
+  _globals['_HISTORYEVENT']._serialized_end=1655
+  _globals['_GETORDERHISTORYREQUEST']._serialized_start=1657
+  _globals['_GETORDERHISTORYREQUEST']._serialized_end=1699
+  _globals['_GETORDERHISTORYRESPONSE']._serialized_start=1701
+  _globals['_GETORDERHISTORYRESPONSE']._serialized_end=1789
+  _globals['_WATCHORDERREQUEST']._serialized_start=1791
+  _globals['_WATCHORDERREQUEST']._serialized_end=1851
+  _globals['_WATCHORDERRESPONSE']._serialized_start=1853
+  _globals['_WATCHORDERRESPONSE']._serialized_end=1949
+  _globals['_TIMELINEENTRY']._serialized_start=1952
+  _globals['_TIMELINEENTRY']._serialized_end=2106
+  _globals['_HOLDINTERVAL']._serialized_start=2109
+  _globals['_HOLDINTERVAL']._serialized_end=2247
+  _globals['_GETORDERTIMELINEREQUEST']._serialized_start=2249
+  _globals['_GETORDERTIMELINEREQUEST']._serialized_end=2292
+  _globals['_GETORDERTIMELINERESPONSE']._serialized_start=2295
+  _globals['_GETORDERTIMELINERESPONSE']._serialized_end=2553
+  _globals['_CANCELORDERREQUEST']._serialized_start=2555
+  _globals['_CANCELORDERREQUEST']._serialized_end=2656
+  _globals['_CANCELORDERRESPONSE']._serialized_start=2658
+  _globals['_CANCELORDERRESPONSE']._serialized_end=2734
+  _globals['_ORDERSERVICE']._serialized_start=2918
+  _globals['_ORDERSERVICE']._serialized_end=3545
 # @@protoc_insertion_point(module_scope)

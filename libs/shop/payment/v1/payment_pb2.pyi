@@ -434,7 +434,7 @@ Global___RefundResponse: _TypeAlias = RefundResponse  # noqa: Y015
 
 @_typing.final
 class ChargeCard(_message.Message):
-    """The request of the action "charge"."""
+    """The request of the action "charge". With an amount of zero, it succeeds without a payment or a call to the provider."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -476,6 +476,7 @@ class Charged(_message.Message):
     ACCOUNT_ID_FIELD_NUMBER: _builtins.int
     PROVIDER_REFERENCE_FIELD_NUMBER: _builtins.int
     payment_id: _builtins.str
+    """Empty if the amount is zero."""
     account_id: _builtins.str
     provider_reference: _builtins.str
     """The payment provider's id of the charge."""

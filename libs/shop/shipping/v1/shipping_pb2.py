@@ -26,15 +26,15 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fshop/shipping/v1/shipping.proto\x12\x10shop.shipping.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"5\n\x0cZoneCapacity\x12\x0c\n\x04zone\x18\x01 \x01(\t\x12\x17\n\x0fparcels_per_day\x18\x02 \x01(\x05\"Z\n\x07\x43\x61rrier\x12\x12\n\ncarrier_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12-\n\x05zones\x18\x03 \x03(\x0b\x32\x1e.shop.shipping.v1.ZoneCapacity\"\xdc\x01\n\x08Shipment\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x16\n\x0etransaction_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x11\n\tship_date\x18\x05 \x01(\t\x12\x30\n\x06status\x18\x06 \x01(\x0e\x32 .shop.shipping.v1.ShipmentStatus\x12\r\n\x05label\x18\x07 \x01(\t\x12-\n\tbooked_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"[\n\x14\x43reateCarrierRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12*\n\x07\x63\x61rrier\x18\x02 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"C\n\x15\x43reateCarrierResponse\x12*\n\x07\x63\x61rrier\x18\x01 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"<\n\x13ListCarriersRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\\\n\x14ListCarriersResponse\x12+\n\x08\x63\x61rriers\x18\x01 \x03(\x0b\x32\x19.shop.shipping.v1.Carrier\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\")\n\x12GetShipmentRequest\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\"C\n\x13GetShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"h\n\x13\x42ookShipmentRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12(\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x03 \x01(\x05\"H\n\x14\x42ookShipmentResponse\x12\x30\n\x06\x62ooked\x18\x01 \x01(\x0b\x32 .shop.shipping.v1.ShipmentBooked\".\n\x14\x43\x61ncelBookingRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"N\n\x15\x43\x61ncelBookingResponse\x12\x35\n\tcancelled\x18\x01 \x01(\x0b\x32\".shop.shipping.v1.BookingCancelled\"G\n\x17\x44ispatchShipmentRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\"H\n\x18\x44ispatchShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"I\n\x0c\x42ookShipment\x12(\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x02 \x01(\x05\"L\n\x0eShipmentBooked\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x12\n\ncarrier_id\x18\x02 \x01(\t\x12\x11\n\tship_date\x18\x03 \x01(\t\"\'\n\x10\x42ookingCancelled\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t*\xaa\x01\n\x0eShipmentStatus\x12\x1f\n\x1bSHIPMENT_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n\x16SHIPMENT_STATUS_BOOKED\x10\x01\x12\x1c\n\x18SHIPMENT_STATUS_RELEASED\x10\x02\x12\x1e\n\x1aSHIPMENT_STATUS_DISPATCHED\x10\x03\x12\x1d\n\x19SHIPMENT_STATUS_CANCELLED\x10\x04\x32\xda\x04\n\x0fShippingService\x12`\n\rCreateCarrier\x12&.shop.shipping.v1.CreateCarrierRequest\x1a\'.shop.shipping.v1.CreateCarrierResponse\x12]\n\x0cListCarriers\x12%.shop.shipping.v1.ListCarriersRequest\x1a&.shop.shipping.v1.ListCarriersResponse\x12Z\n\x0bGetShipment\x12$.shop.shipping.v1.GetShipmentRequest\x1a%.shop.shipping.v1.GetShipmentResponse\x12]\n\x0c\x42ookShipment\x12%.shop.shipping.v1.BookShipmentRequest\x1a&.shop.shipping.v1.BookShipmentResponse\x12`\n\rCancelBooking\x12&.shop.shipping.v1.CancelBookingRequest\x1a\'.shop.shipping.v1.CancelBookingResponse\x12i\n\x10\x44ispatchShipment\x12).shop.shipping.v1.DispatchShipmentRequest\x1a*.shop.shipping.v1.DispatchShipmentResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fshop/shipping/v1/shipping.proto\x12\x10shop.shipping.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bshop/kernel/v1/kernel.proto\"5\n\x0cZoneCapacity\x12\x0c\n\x04zone\x18\x01 \x01(\t\x12\x17\n\x0fparcels_per_day\x18\x02 \x01(\x05\"Z\n\x07\x43\x61rrier\x12\x12\n\ncarrier_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12-\n\x05zones\x18\x03 \x03(\x0b\x32\x1e.shop.shipping.v1.ZoneCapacity\"\xdc\x01\n\x08Shipment\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x16\n\x0etransaction_id\x18\x02 \x01(\t\x12\x12\n\ncarrier_id\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x11\n\tship_date\x18\x05 \x01(\t\x12\x30\n\x06status\x18\x06 \x01(\x0e\x32 .shop.shipping.v1.ShipmentStatus\x12\r\n\x05label\x18\x07 \x01(\t\x12-\n\tbooked_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"[\n\x14\x43reateCarrierRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12*\n\x07\x63\x61rrier\x18\x02 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"C\n\x15\x43reateCarrierResponse\x12*\n\x07\x63\x61rrier\x18\x01 \x01(\x0b\x32\x19.shop.shipping.v1.Carrier\"<\n\x13ListCarriersRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"\\\n\x14ListCarriersResponse\x12+\n\x08\x63\x61rriers\x18\x01 \x03(\x0b\x32\x19.shop.shipping.v1.Carrier\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\")\n\x12GetShipmentRequest\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\"C\n\x13GetShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"D\n\x1bListWaitingShipmentsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"f\n\x1cListWaitingShipmentsResponse\x12-\n\tshipments\x18\x01 \x03(\x0b\x32\x1a.shop.shipping.v1.Shipment\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"h\n\x13\x42ookShipmentRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12(\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x03 \x01(\x05\"H\n\x14\x42ookShipmentResponse\x12\x30\n\x06\x62ooked\x18\x01 \x01(\x0b\x32 .shop.shipping.v1.ShipmentBooked\".\n\x14\x43\x61ncelBookingRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\"N\n\x15\x43\x61ncelBookingResponse\x12\x35\n\tcancelled\x18\x01 \x01(\x0b\x32\".shop.shipping.v1.BookingCancelled\"G\n\x17\x44ispatchShipmentRequest\x12\x17\n\x0fidempotency_key\x18\x01 \x01(\t\x12\x13\n\x0bshipment_id\x18\x02 \x01(\t\"H\n\x18\x44ispatchShipmentResponse\x12,\n\x08shipment\x18\x01 \x01(\x0b\x32\x1a.shop.shipping.v1.Shipment\"I\n\x0c\x42ookShipment\x12(\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x0f\n\x07parcels\x18\x02 \x01(\x05\"L\n\x0eShipmentBooked\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t\x12\x12\n\ncarrier_id\x18\x02 \x01(\t\x12\x11\n\tship_date\x18\x03 \x01(\t\"\'\n\x10\x42ookingCancelled\x12\x13\n\x0bshipment_id\x18\x01 \x01(\t*\xaa\x01\n\x0eShipmentStatus\x12\x1f\n\x1bSHIPMENT_STATUS_UNSPECIFIED\x10\x00\x12\x1a\n\x16SHIPMENT_STATUS_BOOKED\x10\x01\x12\x1c\n\x18SHIPMENT_STATUS_RELEASED\x10\x02\x12\x1e\n\x1aSHIPMENT_STATUS_DISPATCHED\x10\x03\x12\x1d\n\x19SHIPMENT_STATUS_CANCELLED\x10\x04\x32\xd1\x05\n\x0fShippingService\x12`\n\rCreateCarrier\x12&.shop.shipping.v1.CreateCarrierRequest\x1a\'.shop.shipping.v1.CreateCarrierResponse\x12]\n\x0cListCarriers\x12%.shop.shipping.v1.ListCarriersRequest\x1a&.shop.shipping.v1.ListCarriersResponse\x12Z\n\x0bGetShipment\x12$.shop.shipping.v1.GetShipmentRequest\x1a%.shop.shipping.v1.GetShipmentResponse\x12u\n\x14ListWaitingShipments\x12-.shop.shipping.v1.ListWaitingShipmentsRequest\x1a..shop.shipping.v1.ListWaitingShipmentsResponse\x12]\n\x0c\x42ookShipment\x12%.shop.shipping.v1.BookShipmentRequest\x1a&.shop.shipping.v1.BookShipmentResponse\x12`\n\rCancelBooking\x12&.shop.shipping.v1.CancelBookingRequest\x1a\'.shop.shipping.v1.CancelBookingResponse\x12i\n\x10\x44ispatchShipment\x12).shop.shipping.v1.DispatchShipmentRequest\x1a*.shop.shipping.v1.DispatchShipmentResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'shop.shipping.v1.shipping_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SHIPMENTSTATUS']._serialized_start=1565
-  _globals['_SHIPMENTSTATUS']._serialized_end=1735
+  _globals['_SHIPMENTSTATUS']._serialized_start=1739
+  _globals['_SHIPMENTSTATUS']._serialized_end=1909
   _globals['_ZONECAPACITY']._serialized_start=115
   _globals['_ZONECAPACITY']._serialized_end=168
   _globals['_CARRIER']._serialized_start=170
@@ -53,24 +53,28 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETSHIPMENTREQUEST']._serialized_end=844
   _globals['_GETSHIPMENTRESPONSE']._serialized_start=846
   _globals['_GETSHIPMENTRESPONSE']._serialized_end=913
-  _globals['_BOOKSHIPMENTREQUEST']._serialized_start=915
-  _globals['_BOOKSHIPMENTREQUEST']._serialized_end=1019
-  _globals['_BOOKSHIPMENTRESPONSE']._serialized_start=1021
-  _globals['_BOOKSHIPMENTRESPONSE']._serialized_end=1093
-  _globals['_CANCELBOOKINGREQUEST']._serialized_start=1095
-  _globals['_CANCELBOOKINGREQUEST']._serialized_end=1141
-  _globals['_CANCELBOOKINGRESPONSE']._serialized_start=1143
-  _globals['_CANCELBOOKINGRESPONSE']._serialized_end=1221
-  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_start=1223
-  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_end=1294
-  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_start=1296
-  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_end=1368
-  _globals['_BOOKSHIPMENT']._serialized_start=1370
-  _globals['_BOOKSHIPMENT']._serialized_end=1443
-  _globals['_SHIPMENTBOOKED']._serialized_start=1445
-  _globals['_SHIPMENTBOOKED']._serialized_end=1521
-  _globals['_BOOKINGCANCELLED']._serialized_start=1523
-  _globals['_BOOKINGCANCELLED']._serialized_end=1562
-  _globals['_SHIPPINGSERVICE']._serialized_start=1738
-  _globals['_SHIPPINGSERVICE']._serialized_end=2340
+  _globals['_LISTWAITINGSHIPMENTSREQUEST']._serialized_start=915
+  _globals['_LISTWAITINGSHIPMENTSREQUEST']._serialized_end=983
+  _globals['_LISTWAITINGSHIPMENTSRESPONSE']._serialized_start=985
+  _globals['_LISTWAITINGSHIPMENTSRESPONSE']._serialized_end=1087
+  _globals['_BOOKSHIPMENTREQUEST']._serialized_start=1089
+  _globals['_BOOKSHIPMENTREQUEST']._serialized_end=1193
+  _globals['_BOOKSHIPMENTRESPONSE']._serialized_start=1195
+  _globals['_BOOKSHIPMENTRESPONSE']._serialized_end=1267
+  _globals['_CANCELBOOKINGREQUEST']._serialized_start=1269
+  _globals['_CANCELBOOKINGREQUEST']._serialized_end=1315
+  _globals['_CANCELBOOKINGRESPONSE']._serialized_start=1317
+  _globals['_CANCELBOOKINGRESPONSE']._serialized_end=1395
+  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_start=1397
+  _globals['_DISPATCHSHIPMENTREQUEST']._serialized_end=1468
+  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_start=1470
+  _globals['_DISPATCHSHIPMENTRESPONSE']._serialized_end=1542
+  _globals['_BOOKSHIPMENT']._serialized_start=1544
+  _globals['_BOOKSHIPMENT']._serialized_end=1617
+  _globals['_SHIPMENTBOOKED']._serialized_start=1619
+  _globals['_SHIPMENTBOOKED']._serialized_end=1695
+  _globals['_BOOKINGCANCELLED']._serialized_start=1697
+  _globals['_BOOKINGCANCELLED']._serialized_end=1736
+  _globals['_SHIPPINGSERVICE']._serialized_start=1912
+  _globals['_SHIPPINGSERVICE']._serialized_end=2633
 # @@protoc_insertion_point(module_scope)

@@ -54,6 +54,11 @@ class ShippingServiceStub:
                 request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetShipmentRequest.SerializeToString,
                 response_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetShipmentResponse.FromString,
                 _registered_method=True)
+        self.ListWaitingShipments = channel.unary_unary(
+                '/shop.shipping.v1.ShippingService/ListWaitingShipments',
+                request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ListWaitingShipmentsRequest.SerializeToString,
+                response_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ListWaitingShipmentsResponse.FromString,
+                _registered_method=True)
         self.BookShipment = channel.unary_unary(
                 '/shop.shipping.v1.ShippingService/BookShipment',
                 request_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.BookShipmentRequest.SerializeToString,
@@ -100,6 +105,13 @@ class ShippingServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListWaitingShipments(self, request, context):
+        """Returns a page of the shipments that wait for dispatch, which are the released ones, earliest `ship_date` first.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def BookShipment(self, request, context):
         """Books capacity with a carrier that serves the address's zone, at most once per transaction.
         """
@@ -138,6 +150,11 @@ def add_ShippingServiceServicer_to_server(servicer, server):
                     servicer.GetShipment,
                     request_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetShipmentRequest.FromString,
                     response_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.GetShipmentResponse.SerializeToString,
+            ),
+            'ListWaitingShipments': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListWaitingShipments,
+                    request_deserializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ListWaitingShipmentsRequest.FromString,
+                    response_serializer=shop_dot_shipping_dot_v1_dot_shipping__pb2.ListWaitingShipmentsResponse.SerializeToString,
             ),
             'BookShipment': grpc.unary_unary_rpc_method_handler(
                     servicer.BookShipment,
@@ -241,6 +258,33 @@ class ShippingService:
             '/shop.shipping.v1.ShippingService/GetShipment',
             shop_dot_shipping_dot_v1_dot_shipping__pb2.GetShipmentRequest.SerializeToString,
             shop_dot_shipping_dot_v1_dot_shipping__pb2.GetShipmentResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListWaitingShipments(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/shop.shipping.v1.ShippingService/ListWaitingShipments',
+            shop_dot_shipping_dot_v1_dot_shipping__pb2.ListWaitingShipmentsRequest.SerializeToString,
+            shop_dot_shipping_dot_v1_dot_shipping__pb2.ListWaitingShipmentsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -44,6 +44,8 @@ class ShippingServiceStub:
     """Returns a page of carriers."""
     GetShipment: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.GetShipmentRequest, _shipping_pb2.GetShipmentResponse]
     """Returns one shipment."""
+    ListWaitingShipments: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.ListWaitingShipmentsRequest, _shipping_pb2.ListWaitingShipmentsResponse]
+    """Returns a page of the shipments that wait for dispatch, which are the released ones, earliest `ship_date` first."""
     BookShipment: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.BookShipmentRequest, _shipping_pb2.BookShipmentResponse]
     """Books capacity with a carrier that serves the address's zone, at most once per transaction."""
     CancelBooking: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.CancelBookingRequest, _shipping_pb2.CancelBookingResponse]
@@ -67,6 +69,8 @@ class ShippingServiceAsyncStub(ShippingServiceStub):
     """Returns a page of carriers."""
     GetShipment: _aio.UnaryUnaryMultiCallable[_shipping_pb2.GetShipmentRequest, _shipping_pb2.GetShipmentResponse]  # type: ignore[assignment]
     """Returns one shipment."""
+    ListWaitingShipments: _aio.UnaryUnaryMultiCallable[_shipping_pb2.ListWaitingShipmentsRequest, _shipping_pb2.ListWaitingShipmentsResponse]  # type: ignore[assignment]
+    """Returns a page of the shipments that wait for dispatch, which are the released ones, earliest `ship_date` first."""
     BookShipment: _aio.UnaryUnaryMultiCallable[_shipping_pb2.BookShipmentRequest, _shipping_pb2.BookShipmentResponse]  # type: ignore[assignment]
     """Books capacity with a carrier that serves the address's zone, at most once per transaction."""
     CancelBooking: _aio.UnaryUnaryMultiCallable[_shipping_pb2.CancelBookingRequest, _shipping_pb2.CancelBookingResponse]  # type: ignore[assignment]
@@ -105,6 +109,14 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.GetShipmentResponse, _abc.Awaitable[_shipping_pb2.GetShipmentResponse]]:
         """Returns one shipment."""
+
+    @_abc_1.abstractmethod
+    def ListWaitingShipments(
+        self,
+        request: _shipping_pb2.ListWaitingShipmentsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_shipping_pb2.ListWaitingShipmentsResponse, _abc.Awaitable[_shipping_pb2.ListWaitingShipmentsResponse]]:
+        """Returns a page of the shipments that wait for dispatch, which are the released ones, earliest `ship_date` first."""
 
     @_abc_1.abstractmethod
     def BookShipment(
