@@ -35,3 +35,10 @@ def sku(staff: Staff) -> str:
     """Return the SKU of a new product that can be ordered: it is in stock, and a carrier can deliver it."""
     staff.add_carrier(SERVED_ZONE)
     return staff.add_product()
+
+
+@pytest.fixture
+def free_sku(staff: Staff) -> str:
+    """Return the SKU of a new product that can be ordered, and whose price is zero."""
+    staff.add_carrier(SERVED_ZONE)
+    return staff.add_product(price_minor=0)

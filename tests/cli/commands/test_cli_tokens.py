@@ -86,6 +86,7 @@ def read_claims(token: str) -> dict[str, Any]:
 
 def test_token_has_the_requested_claims_whatever_the_environment_holds(tmp_path: Path) -> None:
     arguments = ("token", "ada", "--scope", "staff", "--scope", "operator", "--expires-in", "60")
+    arguments += ("--claim", "tenant=north", "--claim", "unit=ou=sales")
     result = run_cli(
         *arguments, DOCKYARD_HOME=write_target(tmp_path, ELSEWHERE), DOCKYARD_TOKEN="other"
     )
@@ -95,6 +96,7 @@ def test_token_has_the_requested_claims_whatever_the_environment_holds(tmp_path:
         "staff operator",
         60,
     )
+    assert (claims["tenant"], claims["unit"]) == ("north", "ou=sales")
 
 
 @pytest.mark.parametrize(("command", "scope"), [("tx", "operator"), ("call", "")])

@@ -3,8 +3,6 @@
 import io
 import re
 import shutil
-import subprocess
-import sys
 import zipfile
 from importlib.metadata import version
 from pathlib import Path
@@ -24,12 +22,12 @@ from dockyard_cli.generator.service import COORDINATOR, PARTICIPANT, NewService,
 from dockyard_cli.generator.wheel import build_wheel
 from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.system import SNAPSHOT_FILE_NAME, System, SystemFileError
+from tests.cli.generator.generated_files import GIT_URL, check_with_ruff, snapshot
 from tests.repository.architecture.source_files import ROOT
 from tests.support.cli_processes import error_message, run_cli, run_json
 from tests.support.travel_copy import copy_travel
 
 LOYALTY = NewService("loyalty", PARTICIPANT)
-GIT_URL = "git+ssh://git@git.example/dockyard.git@v1#subdirectory=libs"
 
 
 @pytest.fixture(scope="module")
@@ -43,10 +41,6 @@ def pristine(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def file(pristine: Path, tmp_path: Path) -> Path:
     """Return the `dockyard.toml` of a new project."""
     return shutil.copytree(pristine, tmp_path / "project") / "dockyard.toml"
-
-
-def snapshot(directory: Path) -> dict[Path, bytes | None]:
-    return {path: path.read_bytes() if path.is_file() else None for path in directory.rglob("*")}
 
 
 def test_a_service_can_be_added_beside_an_embedded_one(file: Path) -> None:
@@ -153,13 +147,6 @@ def test_generated_code_passes_ruff_whatever_its_name(file: Path) -> None:
     shutil.copy(ROOT / "pyproject.toml", file.parent)
     (file.parent / "libs").symlink_to(ROOT / "libs")
     check_with_ruff(file.parent)
-
-
-def check_with_ruff(directory: Path) -> None:
-    for command in (["check"], ["format", "--diff"]):
-        subprocess.run(
-            [sys.executable, "-m", "ruff", *command, "--no-cache", "."], cwd=directory, check=True
-        )
 
 
 def test_file_with_a_byte_order_mark_and_commas_can_be_extended(tmp_path: Path) -> None:

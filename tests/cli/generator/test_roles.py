@@ -13,8 +13,8 @@ from dockyard_cli.generator.project import create_project
 from dockyard_cli.generator.service import PLAIN, READ_MODEL, SUBSCRIBER, NewService, add_service
 from dockyard_cli.generator.topics import DeclaredTopic, add_member, find_topic
 from dockyard_cli.system import System
+from tests.cli.generator.generated_files import GIT_URL, check_with_ruff, snapshot
 from tests.cli.generator.library import add_library
-from tests.cli.generator.test_generator import GIT_URL, check_with_ruff, snapshot
 from tests.support.cli_processes import run_cli
 
 

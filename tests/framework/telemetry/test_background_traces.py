@@ -39,9 +39,13 @@ async def test_a_background_task_starts_traces_and_polling_does_not(
     async def hook() -> None:
         open_span("hook")
 
+    async def inner_hook() -> None:
+        open_span("hook in a transaction")
+
     async def poll() -> None:
         await run_handler(service.settings, None, Invocation("hook", hook))
         async with service.transaction() as tx:
+            await run_handler(service.settings, tx.connection, Invocation("inner", inner_hook))
             tx.after_commit(lambda: open_span("callback"))
         open_span("poll")
         await asyncio.Event().wait()
@@ -51,11 +55,13 @@ async def test_a_background_task_starts_traces_and_polling_does_not(
 
     with recording() as spans:
         async with run_service(service, url, background_tasks=True):
-            for _ in range(5):
+            for _ in range(6):
                 await ended.get()
 
     parents = {span.name: span.parent for span in spans.get_finished_spans()}
-    assert parents == dict.fromkeys(["first round", "second round", "hook", "callback"])
+    assert parents == dict.fromkeys(
+        ["first round", "second round", "hook", "hook in a transaction", "callback"]
+    )
 
 
 async def test_each_cause_of_a_saga_starts_its_own_trace(make_database: DatabaseFactory) -> None:

@@ -32,7 +32,11 @@ def load_deployed_settings(service: str, environ: Mapping[str, str], secrets: Pa
 
 def grpc_pairs(system: System = SHOP) -> list[tuple[str, str]]:
     """Return (client, server) for each gRPC connection that dockyard.toml implies."""
-    return [(name, peer) for name in system.services for peer in system.grpc_peers(name)]
+    return [
+        (name, peer)
+        for name, service in system.services.items()
+        for peer in (*system.grpc_peers(name), *service.follows)
+    ]
 
 
 def check_peer_credentials(deployed: DeployedSettings, secrets: Path) -> None:
@@ -41,14 +45,19 @@ def check_peer_credentials(deployed: DeployedSettings, secrets: Path) -> None:
         assert set(settings.callers) == {
             item.name for item in SHOP.services.values() if name in item.peers
         }, name
-        assert settings.peer_secrets.keys() == set(SHOP.grpc_peers(name)), name
+        partners = {other for pair in grpc_pairs() if name in pair for other in pair} - {name}
+        assert settings.peer_secrets.keys() == partners, name
+
+        # Either setting would let a reader call more than the history.
+        readers = {item.name for item in SHOP.services.values() if name in item.follows}
+        assert readers.isdisjoint({*settings.callers, *settings.peers}), name
     for client, server in grpc_pairs():
         sent = deployed[client].peer_secrets[server]
         holders = {
             name for name, settings in deployed.items() if sent in settings.peer_secrets.values()
         }
         assert sent == deployed[server].peer_secrets[client] and holders == {client, server}
-        host, port = deployed[client].peers[server].split(":")
+        host, port = (deployed[client].peers | deployed[client].follows)[server].split(":")
         assert int(port) == deployed[server].internal_grpc_port
         assert host in _certificate_names(secrets / server)
         assert _certificate_names(secrets / client) & SHOP.services.keys() == {client}

@@ -68,7 +68,7 @@ ALL_COMPONENTS_OVERLAY = {
     ],
 }
 # The services' figures are the highest samples of the stage `growth`. PostgreSQL and Redis were measured in the Compose
-# demo, with their page caches.
+# demo, with their page caches, and `reports` while it caught up with 20,000 events.
 PEAK_MEMORY_MIB = {
     "order": 188,
     "payment": 177,
@@ -76,7 +76,7 @@ PEAK_MEMORY_MIB = {
     "shipping": 155,
     "psp": 172,
     "cart": 149,
-    "reports": 149,
+    "reports": 169,
     "postgres": 581,
     "redis": 23,
 }
@@ -423,9 +423,9 @@ def test_peer_addresses_are_services_on_the_internal_ports(
 ) -> None:
     for client, server in grpc_pairs(system):
         caller = system.services[client]
-        host, port = json.loads(
-            environment(manifests, caller.host_name)[f"{caller.env_prefix}PEERS"]
-        )[server].split(":")
+        setting = caller.env_prefix + ("FOLLOWS" if server in caller.follows else "PEERS")
+        addresses = json.loads(environment(manifests, caller.host_name)[setting])
+        host, port = addresses[server].split(":")
         spec = filter_by_kind(manifests, "Service")[host]["spec"]
         assert spec["selector"] == {"app.kubernetes.io/name": system.services[server].host_name}
         assert [(item["port"], item["targetPort"]) for item in spec["ports"]] == [
@@ -572,7 +572,7 @@ def expected_edges(system: System) -> set[NetworkConnection]:
             else set()
         )
         for peer in system.services.values():
-            if peer.name in system.grpc_peers(service.name):
+            if peer.name in (*system.grpc_peers(service.name), *service.follows):
                 edges.add((host, peer.host_name, peer.internal_grpc_port))
             if peer.name in service.http_peers:
                 edges.add((host, peer.host_name, peer.http_port))

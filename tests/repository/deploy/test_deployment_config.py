@@ -160,9 +160,9 @@ def test_the_console_reaches_the_admin_port_of_every_replica_and_publishes_none(
 @pytest.mark.parametrize(("client", "server"), grpc_pairs())
 def test_compose_peer_address_resolves_to_every_replica(client: str, server: str) -> None:
     for caller in compose_replicas(client):
-        host, _ = json.loads(compose_environ(caller)[f"{SHOP.services[client].env_prefix}PEERS"])[
-            server
-        ].split(":")
+        spec = SHOP.services[client]
+        setting = spec.env_prefix + ("FOLLOWS" if server in spec.follows else "PEERS")
+        host, _ = json.loads(compose_environ(caller)[setting])[server].split(":")
         for callee in compose_replicas(server):
             aliases = compose_aliases(callee)
             assert any(host in aliases.get(network, ()) for network in compose_aliases(caller)), (

@@ -264,6 +264,7 @@ VIOLATION_CASES: dict[str, tuple[AuditRecordsMutation, str]] = {
         "G3 not-paid-once ord_1",
     ),
     "confirmed, wrong amount": (change_first("charges", amount_minor=1), "G3 wrong-amount ord_1"),
+    "free, but charged": (change_first("orders", total_minor=0), "G3 free-order-charged ord_1"),
     "confirmed, stock restocked": (
         change_first("deductions", status="restocked"),
         "G3 stock-not-deducted ord_1",

@@ -8,6 +8,7 @@ from shop.cart.v1.cart_pb2_grpc import CartServiceStub
 from shop.kernel.v1.kernel_pb2 import Address
 from tests.shop.support.clients import (
     ADDRESS,
+    ONE_UNIT_GIVEN,
     ONE_UNIT_SOLD,
     WAIT,
     Customer,
@@ -53,6 +54,16 @@ def test_cart_is_ordered_once_and_then_closed(customer: Customer, staff: Staff, 
     assert read_json(check_out(customer, cart["version"])) == ordered
     assert staff.audit_order(ordered["order_id"]) == ONE_UNIT_SOLD
     assert read_problem(edit(customer, "laptop", {}, "mug", 1), 409) == "cart-ordered"
+
+
+def test_free_cart_is_ordered_without_a_charge(
+    customer: Customer, staff: Staff, free_sku: str
+) -> None:
+    cart = read_json(edit(customer, "phone", {}, free_sku, 1))
+
+    ordered = read_json(check_out(customer, cart["version"]))
+
+    assert staff.audit_order(ordered["order_id"]) == ONE_UNIT_GIVEN
 
 
 def test_cart_that_the_customer_has_not_seen_is_not_ordered(customer: Customer, sku: str) -> None:

@@ -59,7 +59,7 @@ def test_invalid_lines_fail_validation(lines: list[tuple[str, int]]) -> None:
 
 @pytest.mark.parametrize(
     ("sku", "name", "price", "on_hand"),
-    [("", "Lamp", 1, 0), ("lamp", "a\nb", 1, 0), ("lamp", "Lamp", 0, 0), ("lamp", "Lamp", 1, -1)],
+    [("", "Lamp", 1, 0), ("lamp", "a\nb", 1, 0), ("lamp", "Lamp", -1, 0), ("lamp", "Lamp", 1, -1)],
 )
 def test_invalid_product_fails_validation(sku: str, name: str, price: int, on_hand: int) -> None:
     with pytest.raises(InvalidRequestError):

@@ -120,6 +120,17 @@ def test_orders_come_in_pages_newest_first(customer: Customer, sku: str) -> None
     assert last["next_page_token"] == ""
 
 
+def test_staff_list_orders_by_status_and_date(customer: Customer, staff: Staff, sku: str) -> None:
+    placed = [
+        customer.order(order_body(sku, card=card)) for card in ("tok_ok", "tok_ok", "tok_declined")
+    ]
+    query = {"status": "confirmed", "placed_from": placed[1]["placed_at"], "up_to_date": True}
+
+    page = read_json(staff.http("order").get("/v1/orders", params=query))
+
+    assert [order["order_id"] for order in page["orders"]] == [placed[1]["order_id"]]
+
+
 def test_history_has_each_event_and_each_past_state(customer: Customer, sku: str) -> None:
     path = f"/v1/orders/{customer.order(order_body(sku))['order_id']}"
     orders = customer.http("order")

@@ -1,9 +1,9 @@
 """Tests of the rule for a sale."""
 
-from datetime import date, datetime
+from datetime import date
+from typing import Any
 
 import pytest
-from google.protobuf.message import Message
 
 from reports.domain import SalesChanges
 from shop.events.v1 import events_pb2 as events
@@ -16,8 +16,8 @@ PLACED = events.OrderPlaced(
         events.UnitPrice(sku="gift", unit_price=Money(minor_units=0, currency="EUR")),
     ],
     total=Money(minor_units=1500, currency="EUR"),
-    at=datetime.fromisoformat("2026-02-01T00:30:00+01:00"),
 )
+PLACED.at.FromJsonString("2026-02-01T00:30:00+01:00")
 UTC_DAY = date(2026, 1, 31)
 
 
@@ -33,7 +33,7 @@ UTC_DAY = date(2026, 1, 31)
     ],
 )
 def test_an_order_counts_from_its_confirmation_until_its_cancellation(
-    later: list[Message], sales: int, is_open: bool
+    later: list[Any], sales: int, is_open: bool
 ) -> None:
     changes = SalesChanges({})
     for message in (PLACED, *later):

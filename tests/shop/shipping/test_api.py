@@ -2,10 +2,19 @@
 
 from dockyard.testing import RunningSystem
 from shop.kernel.v1.kernel_pb2 import Address
+from shop.schemas import MAX_PAGE_SIZE
 from shop.scopes import CARRIERS, DISPATCH
 from shop.shipping.v1 import shipping_pb2
 from shop.shipping.v1.shipping_pb2_grpc import ShippingServiceStub
-from tests.shop.support.clients import ADDRESS, SERVED_ZONE, Staff, read_json, read_problem
+from tests.shop.support.clients import (
+    ADDRESS,
+    SERVED_ZONE,
+    Customer,
+    Staff,
+    order_body,
+    read_json,
+    read_problem,
+)
 
 
 def test_full_day_moves_a_booking_to_the_next_until_one_is_cancelled(staff: Staff) -> None:
@@ -40,6 +49,38 @@ def test_carriers_and_shipments_each_need_their_own_scope(system: RunningSystem)
     assert dispatcher.get("/v1/carriers").status_code == 403
     assert dispatcher.get("/v1/shipments/shp_1").status_code == 404
     assert planner.get("/v1/shipments/shp_1").status_code == 403
+    assert dispatcher.get("/v1/waiting-shipments").status_code == 200
+    assert planner.get("/v1/waiting-shipments").status_code == 403
+
+
+def list_waiting_orders(staff: Staff) -> list[str]:
+    """Return the ids of the orders whose shipments wait, with the first page from REST and the others from gRPC."""
+    first = read_json(staff.http("shipping").get("/v1/waiting-shipments", params={"page_size": 1}))
+    order_ids = [shipment["transaction_id"] for shipment in first["shipments"]]
+    token = first["next_page_token"]
+
+    with staff.channel("shipping") as channel:
+        stub = ShippingServiceStub(channel)
+        while token:
+            request = shipping_pb2.ListWaitingShipmentsRequest(
+                page_size=MAX_PAGE_SIZE, page_token=token
+            )
+            page = stub.ListWaitingShipments(request, metadata=staff.metadata)
+            order_ids += [shipment.transaction_id for shipment in page.shipments]
+            token = page.next_page_token
+    return order_ids
+
+
+def test_shipment_waits_until_it_is_dispatched_or_cancelled(
+    customer: Customer, staff: Staff, sku: str
+) -> None:
+    order_ids = [customer.order(order_body(sku))["order_id"] for _ in range(4)]
+    customer.cancel(order_ids[0])
+    staff.dispatch(order_ids[1])
+
+    waiting = list_waiting_orders(staff)
+
+    assert [order_id for order_id in waiting if order_id in order_ids] == order_ids[2:]
 
 
 def test_grpc_books_and_cancels_a_shipment(staff: Staff) -> None:

@@ -43,6 +43,7 @@ class Effects:
 
 NO_EFFECTS = Effects(units_taken=0, units_sold=0, charged_minor=0, has_shipment=False)
 ONE_UNIT_SOLD = Effects(units_taken=1, units_sold=1, charged_minor=PRICE_MINOR, has_shipment=True)
+ONE_UNIT_GIVEN = Effects(units_taken=1, units_sold=1, charged_minor=0, has_shipment=True)
 
 
 def euros(minor_units: int) -> Json:
@@ -152,10 +153,10 @@ class Staff(User):
     def __init__(self, system: RunningSystem) -> None:
         super().__init__(system, STAFF)
 
-    def add_product(self, on_hand: int = STOCK) -> str:
+    def add_product(self, on_hand: int = STOCK, price_minor: int = PRICE_MINOR) -> str:
         """Create a product, and return its SKU."""
         sku = self._system.new_id("sku")
-        product = {"sku": sku, "name": "Lamp", "price": euros(PRICE_MINOR), "on_hand": on_hand}
+        product = {"sku": sku, "name": "Lamp", "price": euros(price_minor), "on_hand": on_hand}
         read_json(self.http("inventory").post("/v1/products", json={"products": [product]}))
         return sku
 

@@ -101,7 +101,7 @@ def test_each_pair_of_peers_shares_its_own_secret() -> None:
         name: service_environ(name, SHOP, DATABASE, REDIS, "", persistent) for name in SERVICE_NAMES
     }
     secrets = json.loads(environ["order"]["DOCKYARD_ORDER_PEER_SECRETS"])
-    assert len(set(secrets.values())) == len(PARTICIPANTS)
+    assert len(set(secrets.values())) == len([*PARTICIPANTS, "reports"])
     for name in PARTICIPANTS:
         assert json.loads(environ[name][f"DOCKYARD_{name.upper()}_PEER_SECRETS"]) == {
             "order": secrets[name]

@@ -38,7 +38,9 @@ class VerifierHarness:
 @pytest.fixture
 async def cached() -> VerifierHarness:
     harness = VerifierHarness()
-    assert await harness.verify(harness.token) is await harness.verify(harness.token)
+    first = await harness.verify(harness.token)
+    second = await harness.verify(harness.token)
+    assert second.subject is first.subject, "a full check would have decoded a new string"
     return harness
 
 

@@ -13,6 +13,6 @@ async def library(make_database: DatabaseFactory, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(automatic_rebuild, "REVIEW_INTERVAL_SECONDS", 0.05)
     monkeypatch.setattr(automatic_rebuild, "REQUEST_DELAY_SECONDS", 0)
     return Library(
-        await make_database("lending", seed_sql=["SELECT"]),
+        await make_database("lending", seed_sql=["SELECT 1"]),
         await make_database("statistics", seed_sql=READER_SCHEMA),
     )

@@ -172,7 +172,7 @@ class Library:
                 ALTER TABLE dockyard.events ENABLE TRIGGER USER;
                 PERFORM setval('dockyard.events_sequence_seq', {position});
             END $$
-            """,
+            """,  # noqa: S608  (a number)
         )
 
 

@@ -73,6 +73,34 @@ async def test_replicas_and_a_rebuild_apply_each_message_once_while_events_arriv
     assert await library.list_lines() == TITLES
 
 
+async def test_a_page_that_another_replica_has_applied_is_discarded(
+    library: Library, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read = history_reader.HistoryClient.read
+    fetched = []
+
+    async def read_together(*arguments):
+        """Hold the first page until both replicas have it."""
+        response = await read(*arguments)
+        fetched.append(response)
+
+        async def have_both_fetched() -> bool:
+            return len(fetched) >= 2
+
+        await until(have_both_fetched)
+        return response
+
+    monkeypatch.setattr(history_reader.HistoryClient, "read", read_together)
+    async with library.publishing(lending := Lending()):
+        position = await lending.lend("first", "second")
+        async with library.reading(first := Statistics()), library.reading(second := Statistics()):
+            await first.catch_up(position)
+            await second.catch_up(position)
+
+    assert [len(page.entries) for page in fetched[:2]] == [2, 2]
+    assert await library.list_lines() == ["first", "second"]
+
+
 async def test_a_projector_that_is_behind_does_not_pause(
     library: Library, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -89,8 +117,10 @@ async def test_an_event_that_commits_late_is_not_skipped(library: Library) -> No
     async with library.publishing(lending := Lending()) as publisher:
         await lending.lend("first")
         slow_write = """
-            WITH stream AS (INSERT INTO dockyard.event_streams (stream_id, stream_type, version) VALUES ('slow', 'Loan', 1))
-            INSERT INTO dockyard.events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
+            WITH stream AS (INSERT INTO dockyard.event_streams (stream_id, stream_type, version)
+                            VALUES ('slow', 'Loan', 1))
+            INSERT INTO dockyard.events
+                   (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
             VALUES ('slow', 'Loan', 1, 'Borrowed', 1, '{"title": "slow"}', '', now())
         """
 

@@ -1,4 +1,4 @@
-"""Tests of what a publisher offers as a topic's history, to whom, and of the declarations that it refuses."""
+"""Tests of a publisher's pages, of its access rule, and of the declarations that it refuses."""
 
 from dataclasses import dataclass
 from typing import Annotated, Any
@@ -58,7 +58,8 @@ async def test_the_outbox_and_the_history_have_the_same_messages_without_persona
         # An event from before the field was marked has the value in its own row.
         await publisher.rows(
             """
-            INSERT INTO dockyard.events (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
+            INSERT INTO dockyard.events
+                   (stream_id, stream_type, version, type, schema_version, data, traceparent, recorded_at)
             VALUES ('first', 'Loan', 3, 'Borrowed', 1, '{"title": "Emma", "email": "ada@example.com"}', '', now())
             """
         )

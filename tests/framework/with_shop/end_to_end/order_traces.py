@@ -30,6 +30,7 @@ CONFIRMED = {
         f"order: saga checkout > order: charge > payment: charge > {PROVIDER_CALL}",
         "order: saga checkout > order: book-shipment > shipping: book-shipment",
         "order: saga checkout > order: confirm-order > order: project OrderConfirmed",
+        "order: saga checkout > order: confirm-order > reports: project OrderConfirmed",
         "order: saga checkout > order: confirm-order > order: publish OrderConfirmed",
     ],
     "tcc": [

@@ -27,8 +27,8 @@ UNIQUE_FIELDS: Mapping[str, tuple[str, str]] = {
     "POST /v1/deductions": ("lines", "sku"),
     "POST /v1/orders": ("lines", "sku"),
 }
-# Nor can it express that this query parameter must be a version number or a valid timestamp.
-AS_OF_PARAMETER = "as_of"
+# Nor can it express that these query parameters must be valid times or ranges, or for `as_of` a version number.
+TIME_PARAMETERS = frozenset({"as_of", "placed_from", "placed_before", "first_day", "last_day"})
 # The start of the problem's detail if a signal does not have the type for which its saga is waiting at that moment.
 WRONG_SIGNAL = "the signal for "
 
@@ -55,7 +55,7 @@ def accepts_documented_requests(
 
 def _breaks_rule_outside_schema(case: Case[Any]) -> bool:
     if case.operation.label not in UNIQUE_FIELDS:
-        return AS_OF_PARAMETER in (case.query or {})
+        return not TIME_PARAMETERS.isdisjoint(case.query or {})
     list_name, field = UNIQUE_FIELDS[case.operation.label]
     body: Any = case.body
     values = [item[field] for item in body[list_name]]

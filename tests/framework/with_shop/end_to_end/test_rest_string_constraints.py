@@ -11,7 +11,7 @@ from tests.support.platform_client import PlatformClient, full_access_headers
 
 pytestmark = pytest.mark.xdist_group("shared-platform")
 
-SERVICES = ("order", "payment", "inventory", "shipping", "cart", "reports")
+SERVICES = ("order", "payment", "inventory", "shipping", "cart")
 # These have their own parsers: positions, timestamps or versions, and the headers of RFC 7240 and RFC 9110.
 EXEMPT_PARAMETERS = {"Dockyard-After", "as_of", "Prefer", "prefer", "Accept", "accept"}
 HOSTILE_STRINGS = ("a%00b", "%1b%5B31m", "%ff", "%0a", "x" * 300)

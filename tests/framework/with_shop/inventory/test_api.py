@@ -249,7 +249,7 @@ INVALID_REQUESTS: tuple[tuple[str, Any], ...] = (
     ("/v1/products", {"products": []}),
     ("/v1/products", {"products": [product_body("a\0b")]}),
     ("/v1/products", {"products": [product_body("anvil", name="An\0vil")]}),
-    ("/v1/products", {"products": [product_body("anvil", minor_units=0)]}),
+    ("/v1/products", {"products": [product_body("anvil", minor_units=-1)]}),
     ("/v1/products", {"products": [product_body("anvil", on_hand=-1)]}),
     ("/v1/products", {"products": [product_body(f"s{number}") for number in range(1001)]}),
     ("/v1/products/lamp/receipts", {"quantity": 0}),

@@ -30,9 +30,9 @@ async def test_checkout_events_charge_and_refund(
     async with serve_payment(
         await make_database("payment", MIGRATIONS), str(psp.base_url), recovery_min_age_seconds=0
     ):
-        free = trigger("o3", "tok_ok", minor_units=0)
+        negative = trigger("o3", "tok_ok", minor_units=-1)
         await deliver(
-            service, CHECKOUTS, trigger("o1", "tok_ok"), trigger("o2", "tok_declined"), free
+            service, CHECKOUTS, trigger("o1", "tok_ok"), trigger("o2", "tok_declined"), negative
         )
         await charge.recover()
         events = dict(await read_outbox(service, CHECKOUTS))

@@ -1,20 +1,28 @@
 """Tests of the payment service under TCC and two-phase commit, against the provider simulator."""
 
+from itertools import product
+
 import httpx
 import pytest
 
 from dockyard.grpc.client import call_unary
 from dockyard.v1 import participant_pb2
 from payment.domain import derive_payment_id
+from payment.service import MIGRATIONS
+from shop.actions import CHARGE
+from shop.kernel.v1 import kernel_pb2
 from shop.payment.v1 import payment_pb2
-from tests.framework.with_shop.payment.api_harness import PaymentApiClients
+from tests.framework.with_shop.payment.api_harness import PaymentApiClients, serve_payment
 from tests.framework.with_shop.payment.api_requests import (
     build_command,
     execute_batch,
     provider_net_amounts,
     retry_until_finished,
 )
-from tests.support.participant_commands import CONFIRM, DO, UNDO, fetch_trail
+from tests.support.participant_commands import CONFIRM, DO, UNDO, fetch_trail, make_command
+from tests.support.running_service import rows
+from tests.support.socket_servers import closed_port
+from tests.support.temp_databases import DatabaseFactory
 from tests.support.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE, RESERVE, PREPARE = (
@@ -104,6 +112,25 @@ async def test_undo_without_a_mode_compensates_every_mode(
         "refunded",
         [0],
     )
+
+
+async def test_a_free_charge_needs_no_provider_in_any_mode(make_database: DatabaseFactory) -> None:
+    url = await make_database("payment", MIGRATIONS)
+    free = payment_pb2.ChargeCard(account_id="ada", amount=kernel_pb2.Money(currency="EUR"))
+    histories = [
+        (IMMEDIATE, [DO, UNDO]),
+        *product([RESERVE, PREPARE], [[DO, UNDO], [DO, CONFIRM]]),
+    ]
+    summaries = {DO: "charged", CONFIRM: "captured", UNDO: "refunded"}
+
+    with closed_port() as port:
+        async with serve_payment(url, f"http://127.0.0.1:{port}") as payment:
+            for number, (mode, operations) in enumerate(histories):
+                for operation in operations:
+                    command = make_command(CHARGE, free, f"t{number}", operation, mode=mode)
+                    assert await execute_batch(payment, command) == [summaries[operation]]
+
+    assert await rows(url, "SELECT FROM payments") == []
 
 
 async def test_slow_authorisation_voided_in_flight_stays_voided(

@@ -4,8 +4,41 @@ from tests.repository.mutants.mutant import Mutant
 
 FLOWS = "tests/framework/choreography/test_flows.py"
 MISTAKES = "tests/framework/eventsourcing/test_mistakes.py"
+HISTORY = "tests/framework/eventsourcing/history"
 
 MUTANTS = (
+    Mutant(
+        "a reader applies a page that another replica has applied",
+        "libs/dockyard/eventsourcing/history_reader.py",
+        "if state.is_at(self._start):",
+        "if True:",
+        (
+            f"{HISTORY}/test_following.py::test_a_page_that_another_replica_has_applied_is_discarded",
+        ),
+    ),
+    Mutant(
+        "a history passes an event that has not committed",
+        "libs/dockyard/eventsourcing/topic_history.py",
+        "min(watermark, newest)",
+        "newest",
+        (f"{HISTORY}/test_following.py::test_an_event_that_commits_late_is_not_skipped",),
+    ),
+    Mutant(
+        "a restored publisher accepts a position that it has used again",
+        "libs/dockyard/eventsourcing/topic_history.py",
+        "digest != request.digest",
+        "digest is None",
+        (f"{HISTORY}/test_publisher_changes.py::test_a_restore_discards_a_running_rebuild",),
+    ),
+    Mutant(
+        "a history has personal data from before its field was marked",
+        "libs/dockyard/eventsourcing/events.py",
+        "return self.clear_personal_data(domain_event)",
+        "pass",
+        (
+            f"{HISTORY}/test_publishing.py::test_the_outbox_and_the_history_have_the_same_messages_without_personal_data",
+        ),
+    ),
     Mutant(
         "a second flow with one id is started",
         "libs/dockyard/choreography/tracker.py",

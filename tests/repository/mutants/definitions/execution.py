@@ -314,7 +314,7 @@ MUTANTS = (
     ),
     Mutant(
         "a projection keeps a handler's database settings",
-        "libs/dockyard/eventsourcing/projection.py",
+        "libs/dockyard/handlers/watchdog.py",
         "await connection.reset_settings()",
         "pass",
         (f"{ISOLATION}::test_handlers_that_fail_harm_no_other_invocation[projection-alone]",),

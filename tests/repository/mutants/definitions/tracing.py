@@ -53,6 +53,13 @@ MUTANTS = (
         (BACKGROUND,),
     ),
     Mutant(
+        "a hook without a transaction runs under the placeholder",
+        "libs/dockyard/handlers/watchdog.py",
+        ", leave_polling():\n                return",
+        ":\n                return",
+        (BACKGROUND,),
+    ),
+    Mutant(
         "a hook runs under the placeholder",
         "libs/dockyard/handlers/watchdog.py",
         ", leave_polling():\n                    result",

@@ -75,6 +75,31 @@ def test_naive_mode_satisfies_the_contract_without_faults(
     case(harness, NAIVE)
 
 
+def test_a_free_naive_order_is_confirmed_and_cancelled_without_the_provider(
+    harness: CoordinationHarness,
+) -> None:
+    """tests/shop/checkout/test_free_orders.py has the other modes."""
+    product = {
+        "sku": "sticker",
+        "name": "Sticker",
+        "price": {"minor_units": 0, "currency": "EUR"},
+        "on_hand": 10,
+    }
+    harness.shop.post("inventory", "/v1/products", {"products": [product]}).raise_for_status()
+    # A naive order never retries, so first wait until every participant is reachable.
+    harness.place_and_wait(harness.make_request(ORCHESTRATED))
+
+    with harness.paused("psp"):
+        order = harness.place_and_wait(harness.make_request(NAIVE, lines={"sticker": 1}))
+    assert order["status"] == "confirmed"
+    harness.audit([order["order_id"]])
+
+    with harness.paused("psp"):
+        harness.cancel(order["order_id"])
+        harness.wait_for_status(order["order_id"], "cancelled")
+    harness.audit([order["order_id"]])
+
+
 @pytest.mark.sweep_except(CHOREOGRAPHED)
 @pytest.mark.parametrize("coordination", MODES[1:])
 def test_an_order_ends_and_can_be_cancelled_after_its_mode_is_turned_off(

@@ -214,6 +214,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
             "POST /v1/bookings/{transaction_id}/cancel",
         ),
         "GET /v1/transactions/{transaction_id}/shipment": _DISPATCH,
+        "GET /v1/waiting-shipments": _DISPATCH,
     },
     ("shipping", "gRPC"): {
         **_GRPC_TOOLS,
@@ -221,6 +222,7 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_allow(
             _DISPATCH,
             *_methods(_SHIPPING, "GetShipment BookShipment CancelBooking DispatchShipment"),
+            *_methods(_SHIPPING, "ListWaitingShipments"),
         ),
     },
     ("psp", "HTTP"): {

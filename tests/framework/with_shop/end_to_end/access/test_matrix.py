@@ -63,7 +63,7 @@ def list_credentials(platform: LocalPlatform, callee: str) -> Iterator[tuple[str
             f"scope {scope}",
             Credential(bearer(issue(STAFF_MEMBER, [scope])), STAFF_MEMBER, scope),
         )
-    for participant in platform.services["order"].peers:
+    for participant in (*platform.services["order"].peers, "reports"):
         # Each side of a pair takes the shared secret for the other side's. No third service knows it.
         service = {"order": participant, participant: "order"}.get(callee, "")
         yield (
