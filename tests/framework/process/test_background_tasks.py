@@ -38,6 +38,7 @@ INJECTION_DELAY_SECONDS = 0.01
 SERVICE_CASES: dict[str, Any] = {
     "order": PARTICIPANTS,
     **dict.fromkeys(("cart", *PARTICIPANTS), ("order",)),
+    "reports": (),
 }
 
 
@@ -155,6 +156,8 @@ async def build_service(
     }
     if name == "cart":
         values["peers"] = {"order": f"http://127.0.0.1:{port}"}
+    if name == "reports":
+        values["follows"] = {"order": f"127.0.0.1:{port}"}
     if name == "payment":
         values |= {"card_private_keys": PRIVATE_KEY, "psp_api_key": "unused"}
     if name == "order":

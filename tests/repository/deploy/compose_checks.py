@@ -41,6 +41,7 @@ from tests.support.shop_system import SERVICES
 
 MAX_GATEWAY_MIB = 128
 MAX_IDLE_SERVICE_MIB = 152
+MAX_REPORTS_MIB = 180
 # For PostgreSQL, Redis and the five services that take part in a checkout.
 MAX_CHECKOUT_MIB = 1144
 NEXT_VERSION = "next"
@@ -346,4 +347,5 @@ def test_two_instances_run_side_by_side(docker: DockerCli, tmp_path: Path) -> No
             print(f"memory of {project.name} in MiB: {memory}")
             assert memory.pop("gateway") < MAX_GATEWAY_MIB
             assert memory.pop("cart") < MAX_IDLE_SERVICE_MIB
+            assert memory.pop("reports") < MAX_REPORTS_MIB
             assert sum(memory.values()) < MAX_CHECKOUT_MIB, memory

@@ -321,7 +321,8 @@ def wait_for_trace(jaeger: str, order_id: str, fetch: Fetch = fetch_text) -> str
             for spans in find_traces(jaeger, "order", fetch=fetch)
             if any(is_of_the_order(span) for span in spans)
         ]
-        return [{span.service for span in spans} for spans in traces] == [{*CHECKOUT_SERVICES}]
+        expected = {*CHECKOUT_SERVICES, "reports"}
+        return [{span.service for span in spans} for spans in traces] == [expected]
 
     def is_of_the_order(span: JaegerSpan) -> bool:
         return span.service == "order" and span.attributes.get("dockyard.order.id") == order_id

@@ -79,9 +79,12 @@ async def test_a_page_that_another_replica_has_applied_is_discarded(
     read = history_reader.HistoryClient.read
     fetched = []
 
-    async def read_together(*arguments):
-        """Hold the first page until both replicas have it."""
-        response = await read(*arguments)
+    async def read_together(client, start, limit, *arguments):
+        """Hold the first page until both replicas have it. `catch_up` asks with a limit of 0."""
+        response = await read(client, start, limit, *arguments)
+        if not limit:
+            return response
+
         fetched.append(response)
 
         async def have_both_fetched() -> bool:

@@ -180,7 +180,8 @@ def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
     trace_id = shop.get("order", f"/v1/orders/{order_id}/timeline").json()["trace_id"]
 
     def is_one_trace() -> None:
-        assert {span.service for span in collector.spans(trace_id)} == set(CHECKOUT_SERVICES)
+        services = {span.service for span in collector.spans(trace_id)}
+        assert services == {*CHECKOUT_SERVICES, "reports"}
         assert [trace.trace_id for trace in find_traces(collector.requests, order_id)] == [trace_id]
 
     eventually(is_one_trace)

@@ -116,9 +116,8 @@ def test_jaeger_shows_an_order_as_one_connected_trace(
 
     def is_complete() -> bool:
         spans = traces.get_spans(trace_id)
-        return {span.service for span in spans} == set(CHECKOUT_SERVICES) and not find_orphans(
-            spans
-        )
+        services = {span.service for span in spans} - {"reports"}  # It projects the order later.
+        return services == set(CHECKOUT_SERVICES) and not find_orphans(spans)
 
     assert eventually(is_complete), traces.get_spans(trace_id)
 

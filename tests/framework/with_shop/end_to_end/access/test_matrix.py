@@ -95,7 +95,8 @@ def expected_refusal(rule: Rule, credential: Credential, listener: str) -> int |
 def ids(shop: PlatformClient) -> dict[str, str]:
     order_id = shop.place(customer=OWNER).json()["order_id"]
     erasure_id = shop.post("order", "/v1/erasures", {"customer_id": OWNER}).json()["erasure_id"]
-    return {"order_id": order_id, "erasure_id": erasure_id, "account_id": OWNER, "sku": "lamp"}
+    names = {"account_id": OWNER, "sku": "lamp", "topic": "orders"}
+    return {"order_id": order_id, "erasure_id": erasure_id, **names}
 
 
 def test_every_listener_has_rules(platform: LocalPlatform) -> None:
