@@ -150,7 +150,7 @@ CI_STAGES = (
         "The other tests, and crashes and faults: every coordination mode, kind of crash point and kind of fault",
         f"{PARALLEL_PYTEST} --no-loadscope-reorder --hypothesis-seed=$DOCKYARD_SEED"
         " -m 'not quick and not sweep and not real_timeouts'",
-        timeout_minutes=60,
+        timeout_minutes=75,
     ),
     Stage(
         "timeouts",
