@@ -14,6 +14,7 @@ import sysconfig
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
+from typing import Any
 
 import asyncpg
 import httpx
@@ -23,8 +24,8 @@ from dockyard_cli.local.platform import LocalPlatform
 from shop.scopes import REPORTS
 from tests.repository.architecture.source_files import ROOT
 from tests.repository.formats.compose_volumes import list_volume_names
-from tests.repository.upgrade.order_load import OrderLoad
-from tests.shop.support.clients import read_json
+from tests.repository.upgrade.order_load import SKU, OrderLoad
+from tests.shop.support.clients import euros, read_json
 from tests.shop.support.settings import MODES
 from tests.support.port_ranges import private_port_offset
 from tests.support.postgres_servers import server_directory
@@ -43,6 +44,17 @@ EXAMPLE_TESTS = (
 PROJECT_STEP = "In a generated project"
 COMMAND = re.compile(r"`((?:make|\.venv/bin/\S+) [^`]+)`")
 REPLICAS = "order=2,inventory=2,payment=2,shipping=2"
+# Each order of the load has one line in euros, and none is cancelled.
+SALES_BY_DAY = """
+    SELECT ((data->>'at')::timestamptz AT TIME ZONE 'UTC')::date::text AS day,
+           count(*) AS orders,
+           sum((data#>>'{lines,0,quantity}')::int) AS units,
+           sum((data#>>'{total,minor_units}')::int) AS revenue
+      FROM dockyard.events
+     WHERE type = 'OrderPlaced'
+       AND stream_id IN (SELECT stream_id FROM dockyard.events WHERE type = 'OrderConfirmed')
+     GROUP BY day ORDER BY day
+"""
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="Git is not installed")
 
@@ -198,14 +210,25 @@ def check_that_reports_has_all_orders(shell: UserShell) -> None:
     """Compare the new service with the order service's events, also after kills and a rebuild under load."""
     platform = LocalPlatform.open(Path(shell.environ["DOCKYARD_HOME"]))
 
+    def read_report(name: str) -> Any:
+        url = f"{platform.urls['reports']}/v1/reports/{name}"
+        headers = platform.auth_headers("clerk", REPORTS)
+        return read_json(httpx.get(url, headers=headers, trust_env=False))
+
     def compare() -> int:
         assert "no violations" in shell.run("dockyard audit --settle-seconds 120")
-        url = f"{platform.urls['reports']}/v1/reports/daily-sales"
-        response = httpx.get(url, headers=platform.auth_headers("clerk", REPORTS), trust_env=False)
-        reported = sum(day["orders"] for day in read_json(response)["days"])
+        rows = asyncio.run(query_sales_by_day(platform))
+        units = sum(row["units"] for row in rows)
+        revenue = euros(sum(row["revenue"] for row in rows))
 
-        assert reported == asyncio.run(count_confirmed_orders(platform))
-        return reported
+        assert read_report("daily-sales")["days"] == [
+            {"day": row["day"], "orders": row["orders"], "revenue": euros(row["revenue"])}
+            for row in rows
+        ]
+        assert read_report("best-sellers")["products"] == [
+            {"sku": SKU, "units": units, "revenue": revenue}
+        ]
+        return sum(row["orders"] for row in rows)
 
     past_orders = compare()
     assert past_orders > len(MODES)
@@ -221,10 +244,9 @@ def check_that_reports_has_all_orders(shell: UserShell) -> None:
     assert compare() > past_orders
 
 
-async def count_confirmed_orders(platform: LocalPlatform) -> int:
+async def query_sales_by_day(platform: LocalPlatform) -> list[asyncpg.Record]:
     connection = await asyncpg.connect(platform.database_urls["order"])
     try:
-        query = "SELECT count(*) FROM dockyard.events WHERE type = 'OrderConfirmed'"
-        return await connection.fetchval(query)
+        return await connection.fetch(SALES_BY_DAY)
     finally:
         await connection.close()
