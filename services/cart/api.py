@@ -5,12 +5,12 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query, Request, Response, Security
 from pydantic import Field
 
-from cart import handlers
-from cart.schemas import CartOut, CheckoutIn, EditsIn
+from cart import current, handlers
+from cart.schemas import CartOut, CheckoutIn, EditsIn, QuantityIn
 from cart.store import Consistency
 from dockyard import authenticate, rate_limit
 from dockyard.http import StrictJsonRoute
-from shop.fields import ID
+from shop.fields import ID, Sku
 
 router = APIRouter(
     prefix="/v1", tags=["carts"], route_class=StrictJsonRoute, dependencies=[Security(authenticate)]
@@ -56,6 +56,18 @@ async def checkout_cart(cart_id: CartId, body: CheckoutIn, request: Request) -> 
     reject it.
     """
     return await handlers.checkout(cart_id, body, request.headers["Authorization"])
+
+
+@router.get("/current-cart")
+async def get_current_cart(request: Request) -> CartOut:
+    """Return the caller's current cart, which is never an ordered one. Check it out by its `cart_id` and `version`."""
+    return await current.get_current_cart(request.headers["Authorization"])
+
+
+@router.put("/current-cart/items/{sku}", dependencies=[Depends(rate_limit(handlers.edit_rate))])
+async def set_item(sku: Sku, body: QuantityIn, request: Request) -> CartOut:
+    """Set a product's quantity in the current cart. The client needs no device id and no version vector."""
+    return await current.set_item(sku, body.quantity, request.headers["Authorization"])
 
 
 def _mark_stale(response: Response, cart: CartOut) -> CartOut:

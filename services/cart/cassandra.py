@@ -48,7 +48,7 @@ DRIVER_ERRORS = (DriverException, NoHostAvailable, ConnectionException, ErrorMes
 
 SELECT = "SELECT row_id, cart, summary FROM cart.versions WHERE customer_id = ? AND cart_id = ?"
 SELECT_CART_IDS = (
-    "SELECT cart_id, TTL(cart) AS seconds_left FROM cart.versions WHERE customer_id = ?"
+    "SELECT cart_id, TTL(cart) AS seconds_left, summary FROM cart.versions WHERE customer_id = ?"
 )
 INSERT_CART = (
     "INSERT INTO cart.versions (customer_id, cart_id, row_id, cart) VALUES (?, ?, ?, ?) USING TTL ?"
@@ -140,7 +140,8 @@ class CassandraCartStore:
         with suppress(UnavailableError):  # Carts stay writable while nodes fail.
             rows = await self._read(SELECT_CART_IDS, [key.customer_id], Consistency.ONE)
             unexpired_ids = {row.cart_id for row in rows if row.seconds_left}
-            other_ids = unexpired_ids - {key.cart_id}
+            ordered_ids = {row.cart_id for row in rows if _is_ordered(row)}
+            other_ids = unexpired_ids - ordered_ids - {key.cart_id}
             check_cart_count(len(other_ids), self._max_carts)
 
     def _new_row(self, key: CartKey, cart: Cart) -> tuple[object, ...]:
@@ -222,6 +223,10 @@ def _configure_cluster(settings: CartSettings) -> Cluster:
         protocol_version=5,
         reconnection_policy=ConstantReconnectionPolicy(RECONNECT_DELAY_SECONDS, max_attempts=None),
     )
+
+
+def _is_ordered(row: Any) -> bool:
+    return bool(row.summary and msgspec.json.decode(row.summary, type=Cart).order_id)
 
 
 def _merge_rows(rows: Sequence[Any]) -> Cart:

@@ -18,6 +18,8 @@ MAX_QUANTITY = 10_000
 MAX_EARLIER_CONFIRMATIONS = 7
 # The entry of the version vector that an expiry increments.
 EXPIRY_DEVICE = "expiry"
+# The entry under which the service makes the edits of clients that keep no version vector.
+SERVICE_DEVICE = "cart-service"
 
 VersionVector = Mapping[str, int]
 """The number of edits of each device. A device without edits is left out."""
@@ -136,6 +138,27 @@ class Cart(Struct, frozen=True):
         last = edits[-1]
         kept = tuple(edit for edit in cart.edits if edit == last or edit.is_in(last.seen))
         return replace(cart, edits=kept)
+
+    def set_quantity(self, sku: str, quantity: int) -> Cart:
+        """Apply an edit that has seen this whole cart. A repeat keeps the version, so an open checkout stays valid."""
+        if self.items.get(sku, 0) == quantity:
+            return self
+        return self.apply([Edit(SERVICE_DEVICE, self.version, sku, quantity)])
+
+    def add_once(self, device: str, items: Mapping[str, int]) -> Cart:
+        """Add the products that the cart lacks as a device's first edits, unless it has made them already.
+
+        The result may exceed the cart's limits, as a merge may.
+        """
+        if device in self.version:
+            return self
+
+        missing = sorted(items.keys() - self.items.keys())
+        edits = [
+            Edit(device, {device: count} if count else {}, sku, items[sku])
+            for count, sku in enumerate(missing)
+        ]
+        return self.merge(Cart(edits=tuple(edits)))
 
     def summarise(self) -> Cart:
         """Return the fields that an expired cart keeps. With the version, its devices can continue to edit."""

@@ -6,8 +6,8 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 from pydantic import BaseModel, ValidationError
 
-from cart import handlers
-from cart.schemas import CartOut, CheckoutIn, EditsIn
+from cart import current, handlers
+from cart.schemas import CartOut, CheckoutIn, EditsIn, QuantityIn
 from cart.service import service
 from cart.store import Consistency
 from dockyard import InvalidRequestError
@@ -46,10 +46,29 @@ class CartServicer(CartServiceServicer):
     ) -> pb.CheckoutCartResponse:
         cart_id = ID.check("cart_id", request.cart_id)
         body = _to_body(CheckoutIn, request)
-        authorization = dict(context.invocation_metadata())["authorization"]
 
-        cart = await handlers.checkout(cart_id, body, authorization)
+        cart = await handlers.checkout(cart_id, body, _get_authorization(context))
         return pb.CheckoutCartResponse(cart=_to_message(cart))
+
+    @allow_users()
+    async def GetCurrentCart(
+        self, request: pb.GetCurrentCartRequest, context: Any
+    ) -> pb.GetCurrentCartResponse:
+        cart = await current.get_current_cart(_get_authorization(context))
+        return pb.GetCurrentCartResponse(cart=_to_message(cart))
+
+    @allow_users()
+    async def SetItem(self, request: pb.SetItemRequest, context: Any) -> pb.SetItemResponse:
+        async with service.rate_limited(handlers.edit_rate(), current_caller().id):
+            sku = ID.check("sku", request.sku)
+            body = _to_body(QuantityIn, request)
+
+            cart = await current.set_item(sku, body.quantity, _get_authorization(context))
+            return pb.SetItemResponse(cart=_to_message(cart))
+
+
+def _get_authorization(context: Any) -> str:
+    return str(dict(context.invocation_metadata())["authorization"])
 
 
 def _get_level(request: pb.GetCartRequest | pb.EditCartRequest) -> Consistency | None:

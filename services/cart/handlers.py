@@ -6,7 +6,10 @@ from contextlib import suppress
 from functools import partial
 from importlib.util import find_spec
 
+from sqlalchemy import delete
+
 from cart.domain import Cart, Edit, already_ordered_error
+from cart.models import CurrentCartRow
 from cart.orders import order_matches, place_order
 from cart.postgres import PostgresCartStore, purge_carts
 from cart.schemas import CartOut, CheckoutIn, EditsIn
@@ -142,5 +145,8 @@ service.publishes(ERASURES)
 @service.subscribe(ERASURES, CartErasureRequested)
 async def erase_carts(tx: Transaction, event: CartErasureRequested) -> None:
     """Delete a customer's carts. Cassandra cannot join `tx`, but its deletion can be repeated."""
+    await tx.session.execute(
+        delete(CurrentCartRow).where(CurrentCartRow.customer_id == event.customer_id)
+    )
     await store().delete_customer(tx, event.customer_id)
     tx.publish(ERASURES, CartsErased())

@@ -23,3 +23,17 @@ class CartRow(Base):
     state: Mapped[dict[str, Any]] = mapped_column(JSONB)
     edited_at: Mapped[datetime] = mapped_column(DateTime(timezone=True), server_default=func.now())
     is_expired: Mapped[bool] = mapped_column(server_default=false())
+
+
+class CurrentCartRow(Base):
+    """The id of a customer's current cart.
+
+    `earlier_carts` has the ids of ordered carts whose items may still return. A cart's value is true once the edits
+    that its order lacks have moved to a later cart.
+    """
+
+    __tablename__ = "current_carts"
+
+    customer_id: Mapped[str] = mapped_column(primary_key=True)
+    cart_id: Mapped[str]
+    earlier_carts: Mapped[dict[str, bool]] = mapped_column(JSONB)

@@ -1,7 +1,7 @@
 """The calls to the order service with which a cart becomes an order."""
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import httpx
 
@@ -34,10 +34,17 @@ ERRORS: Mapping[int, type[DockyardError]] = {
 
 
 class CartOrder(NamedTuple):
-    """The order of a cart. `is_same` is false if it has other items, another card or another address than requested."""
+    """The order of a cart. `is_same` is false if its items, card, address or mode differ from the request's."""
 
     order_id: str
     is_same: bool
+
+
+class OrderState(NamedTuple):
+    """An order's status, and the quantity of each of its products."""
+
+    status: str
+    items: dict[str, int]
 
 
 async def place_order(
@@ -55,7 +62,7 @@ async def place_order(
     lines = [{"sku": sku, "quantity": quantity} for sku, quantity in items.items()]
     response = await order_service().post(
         "/v1/orders",
-        json={"lines": lines, **checkout.model_dump(include={"card_token", "ship_to"})},
+        json={"lines": lines, **checkout.model_dump(exclude={"seen"})},
         headers={"Authorization": authorization, "Idempotency-Key": f"cart:{key.cart_id}"},
     )
 
@@ -66,7 +73,7 @@ async def place_order(
 
     problem = response.json()
     if problem["code"] != IdempotencyKeyReusedError.default_code:
-        raise InvalidRequestError(f"the order service refused the order: {problem['detail']}")
+        raise _to_invalid_request(problem)
     if order_id := problem.get("details", {}).get("order_id"):
         return CartOrder(order_id, is_same=False)
     raise RequestInProgressError("another checkout of this cart is in progress; repeat the request")
@@ -75,17 +82,45 @@ async def place_order(
 async def order_matches(
     order_id: str, items: Mapping[str, int], checkout: CheckoutIn, authorization: str
 ) -> bool:
-    """Return whether one of the customer's orders has these items, and the checkout's address."""
+    """Return whether one of the customer's orders has these items, and the checkout's address and mode."""
     # The first version comes from the event store, so it is there even if the read model lags.
+    order = await _read_order(order_id, authorization, as_of="1")
+
+    return bool(
+        _to_items(order) == items
+        and order["ship_to"] == checkout.ship_to.model_dump()
+        and order["coordination"] == checkout.coordination
+    )
+
+
+async def get_order(order_id: str, authorization: str) -> OrderState:
+    """Return the present state of one of the customer's orders."""
+    order = await _read_order(order_id, authorization)
+    return OrderState(order["status"], _to_items(order))
+
+
+async def _read_order(order_id: str, authorization: str, **params: str) -> Any:
     response = await order_service().get(
-        f"/v1/orders/{order_id}", params={"as_of": 1}, headers={"Authorization": authorization}
+        f"/v1/orders/{order_id}", params=params, headers={"Authorization": authorization}
     )
     if not response.is_success:
         raise _to_error(response)
+    return response.json()
 
-    order = response.json()
-    ordered = {line["sku"]: line["quantity"] for line in order["lines"]}
-    return ordered == items and order["ship_to"] == checkout.ship_to.model_dump()
+
+def _to_items(order: Any) -> dict[str, int]:
+    return {line["sku"]: line["quantity"] for line in order["lines"]}
+
+
+def _to_invalid_request(problem: Any) -> InvalidRequestError:
+    """Convert the order service's 422. Of the fields that it can refuse, a checkout has only the mode."""
+    fields = {}
+    for error in problem.get("errors", ()):
+        if error["pointer"].endswith("/coordination"):
+            fields["coordination"] = error["detail"]
+
+    message = f"the order service refused the order: {problem['detail']}"
+    return InvalidRequestError(message, code=problem["code"], fields=fields)
 
 
 def _to_error(response: httpx.Response) -> DockyardError:

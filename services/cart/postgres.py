@@ -93,7 +93,10 @@ async def _check_cart_count(tx: Transaction, key: CartKey) -> None:
     await tx.session.execute(select(func.pg_advisory_xact_lock(lock_id)))
 
     others = select(func.count()).where(
-        CartRow.customer_id == key.customer_id, CartRow.cart_id != key.cart_id, ~CartRow.is_expired
+        CartRow.customer_id == key.customer_id,
+        CartRow.cart_id != key.cart_id,
+        ~CartRow.is_expired,
+        CartRow.state["order_id"].astext == "",
     )
     result = await tx.session.execute(others)
     check_cart_count(result.scalar_one(), service.settings.max_carts_per_customer)

@@ -22,5 +22,7 @@ document_error(
     "edit-conflict", "The device has sent a different edit with the same counter.", ConflictError
 )
 document_error(
-    "too-many-carts", "The customer has too many carts that have not expired.", ConflictError
+    "too-many-carts",
+    "The customer has too many carts that are neither ordered nor expired.",
+    ConflictError,
 )

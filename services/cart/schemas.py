@@ -7,7 +7,8 @@ from pydantic import Field
 
 from cart.domain import MAX_EDITS, MAX_QUANTITY, Cart
 from dockyard.http import RequestBody, ResponseBody
-from shop.fields import ID, CardToken, Sku
+from shop.coordination_modes import CoordinationMode
+from shop.fields import ID, KEYWORD, CardToken, Sku
 from shop.schemas import AddressIn
 
 # The counter of the next edit must fit into protobuf's int32.
@@ -23,6 +24,12 @@ Version = Annotated[
         json_schema_extra={"propertyNames": {"pattern": ID.pattern, "maxLength": 64}},
     ),
 ]
+Quantity = Annotated[
+    int,
+    Field(
+        ge=0, le=MAX_QUANTITY, description="The new quantity. 0 removes the product.", examples=[1]
+    ),
+]
 
 
 class EditIn(RequestBody):
@@ -33,9 +40,11 @@ class EditIn(RequestBody):
         examples=[{}],
     )
     sku: Sku
-    quantity: int = Field(
-        ge=0, le=MAX_QUANTITY, description="The new quantity. 0 removes the product.", examples=[1]
-    )
+    quantity: Quantity
+
+
+class QuantityIn(RequestBody):
+    quantity: Quantity
 
 
 class EditsIn(RequestBody):
@@ -50,6 +59,10 @@ class CheckoutIn(RequestBody):
     )
     card_token: CardToken
     ship_to: AddressIn = Field(description="The delivery address.")
+    coordination: Annotated[str, KEYWORD] = Field(
+        default=CoordinationMode.ORCHESTRATED.value,
+        description="The order's coordination mode, which the order service must allow.",
+    )
 
 
 class ItemOut(ResponseBody):

@@ -25,7 +25,7 @@ class CartSettings(ServiceSettings):
         default=100,
         ge=1,
         le=100_000,
-        description="Maximum number of a customer's carts that have not expired.",
+        description="Maximum number of a customer's carts that are neither ordered nor expired.",
     )
     cart_retention_days: float = Field(
         default=30,

@@ -51,7 +51,8 @@ class CartStore(Protocol):
         In a replicated store, concurrent updates may not see each other. Their results are merged.
 
         Raises:
-            ConflictError: If the cart is new or has expired, and the customer has `max_carts_per_customer` others.
+            ConflictError: If the cart is new or has expired, and the customer has `max_carts_per_customer` others
+                that are neither ordered nor expired.
         """
 
     async def delete_customer(self, tx: Transaction, customer_id: str) -> None:
@@ -64,5 +65,5 @@ class CartStore(Protocol):
 def check_cart_count(count: int, max_count: int) -> None:
     """Raise `ConflictError` if a customer with `count` carts may not start another one."""
     if count >= max_count:
-        message = f"a customer can have at most {max_count} carts; use one of them, or wait until one expires"
+        message = f"a customer can have at most {max_count} carts; use or order one of them, or wait until one expires"
         raise ConflictError(message, code="too-many-carts")

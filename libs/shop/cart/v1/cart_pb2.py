@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from shop.kernel.v1 import kernel_pb2 as shop_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17shop/cart/v1/cart.proto\x12\x0cshop.cart.v1\x1a\x1bshop/kernel/v1/kernel.proto\"\xa0\x01\n\x04\x45\x64it\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12*\n\x04seen\x18\x02 \x03(\x0b\x32\x1c.shop.cart.v1.Edit.SeenEntry\x12\x0b\n\x03sku\x18\x03 \x01(\t\x12\x15\n\x08quantity\x18\x04 \x01(\x05H\x00\x88\x01\x01\x1a+\n\tSeenEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\x42\x0b\n\t_quantity\"\xd6\x01\n\x04\x43\x61rt\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12#\n\x05items\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12\x30\n\x07version\x18\x03 \x03(\x0b\x32\x1f.shop.cart.v1.Cart.VersionEntry\x12\x15\n\rpending_edits\x18\x04 \x01(\x05\x12\x10\n\x08order_id\x18\x05 \x01(\t\x12\r\n\x05stale\x18\x06 \x01(\x08\x1a.\n\x0cVersionEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"Q\n\x0eGetCartRequest\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12.\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x19.shop.cart.v1.Consistency\"3\n\x0fGetCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart\"u\n\x0f\x45\x64itCartRequest\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12!\n\x05\x65\x64its\x18\x02 \x03(\x0b\x32\x12.shop.cart.v1.Edit\x12.\n\x0b\x63onsistency\x18\x03 \x01(\x0e\x32\x19.shop.cart.v1.Consistency\"4\n\x10\x45\x64itCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart\"\xcc\x01\n\x13\x43heckoutCartRequest\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12\x39\n\x04seen\x18\x02 \x03(\x0b\x32+.shop.cart.v1.CheckoutCartRequest.SeenEntry\x12\x12\n\ncard_token\x18\x03 \x01(\t\x12(\n\x07ship_to\x18\x04 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x1a+\n\tSeenEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"8\n\x14\x43heckoutCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart*l\n\x0b\x43onsistency\x12\x1b\n\x17\x43ONSISTENCY_UNSPECIFIED\x10\x00\x12\x13\n\x0f\x43ONSISTENCY_ONE\x10\x01\x12\x16\n\x12\x43ONSISTENCY_QUORUM\x10\x02\x12\x13\n\x0f\x43ONSISTENCY_ALL\x10\x03\x32\xf7\x01\n\x0b\x43\x61rtService\x12\x46\n\x07GetCart\x12\x1c.shop.cart.v1.GetCartRequest\x1a\x1d.shop.cart.v1.GetCartResponse\x12I\n\x08\x45\x64itCart\x12\x1d.shop.cart.v1.EditCartRequest\x1a\x1e.shop.cart.v1.EditCartResponse\x12U\n\x0c\x43heckoutCart\x12!.shop.cart.v1.CheckoutCartRequest\x1a\".shop.cart.v1.CheckoutCartResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17shop/cart/v1/cart.proto\x12\x0cshop.cart.v1\x1a\x1bshop/kernel/v1/kernel.proto\"\xa0\x01\n\x04\x45\x64it\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12*\n\x04seen\x18\x02 \x03(\x0b\x32\x1c.shop.cart.v1.Edit.SeenEntry\x12\x0b\n\x03sku\x18\x03 \x01(\t\x12\x15\n\x08quantity\x18\x04 \x01(\x05H\x00\x88\x01\x01\x1a+\n\tSeenEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\x42\x0b\n\t_quantity\"\xd6\x01\n\x04\x43\x61rt\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12#\n\x05items\x18\x02 \x03(\x0b\x32\x14.shop.kernel.v1.Line\x12\x30\n\x07version\x18\x03 \x03(\x0b\x32\x1f.shop.cart.v1.Cart.VersionEntry\x12\x15\n\rpending_edits\x18\x04 \x01(\x05\x12\x10\n\x08order_id\x18\x05 \x01(\t\x12\r\n\x05stale\x18\x06 \x01(\x08\x1a.\n\x0cVersionEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"Q\n\x0eGetCartRequest\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12.\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x19.shop.cart.v1.Consistency\"3\n\x0fGetCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart\"u\n\x0f\x45\x64itCartRequest\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12!\n\x05\x65\x64its\x18\x02 \x03(\x0b\x32\x12.shop.cart.v1.Edit\x12.\n\x0b\x63onsistency\x18\x03 \x01(\x0e\x32\x19.shop.cart.v1.Consistency\"4\n\x10\x45\x64itCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart\"\xf8\x01\n\x13\x43heckoutCartRequest\x12\x0f\n\x07\x63\x61rt_id\x18\x01 \x01(\t\x12\x39\n\x04seen\x18\x02 \x03(\x0b\x32+.shop.cart.v1.CheckoutCartRequest.SeenEntry\x12\x12\n\ncard_token\x18\x03 \x01(\t\x12(\n\x07ship_to\x18\x04 \x01(\x0b\x32\x17.shop.kernel.v1.Address\x12\x19\n\x0c\x63oordination\x18\x05 \x01(\tH\x00\x88\x01\x01\x1a+\n\tSeenEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\x42\x0f\n\r_coordination\"8\n\x14\x43heckoutCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart\"\x17\n\x15GetCurrentCartRequest\":\n\x16GetCurrentCartResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart\"A\n\x0eSetItemRequest\x12\x0b\n\x03sku\x18\x01 \x01(\t\x12\x15\n\x08quantity\x18\x02 \x01(\x05H\x00\x88\x01\x01\x42\x0b\n\t_quantity\"3\n\x0fSetItemResponse\x12 \n\x04\x63\x61rt\x18\x01 \x01(\x0b\x32\x12.shop.cart.v1.Cart*l\n\x0b\x43onsistency\x12\x1b\n\x17\x43ONSISTENCY_UNSPECIFIED\x10\x00\x12\x13\n\x0f\x43ONSISTENCY_ONE\x10\x01\x12\x16\n\x12\x43ONSISTENCY_QUORUM\x10\x02\x12\x13\n\x0f\x43ONSISTENCY_ALL\x10\x03\x32\x9c\x03\n\x0b\x43\x61rtService\x12\x46\n\x07GetCart\x12\x1c.shop.cart.v1.GetCartRequest\x1a\x1d.shop.cart.v1.GetCartResponse\x12I\n\x08\x45\x64itCart\x12\x1d.shop.cart.v1.EditCartRequest\x1a\x1e.shop.cart.v1.EditCartResponse\x12U\n\x0c\x43heckoutCart\x12!.shop.cart.v1.CheckoutCartRequest\x1a\".shop.cart.v1.CheckoutCartResponse\x12[\n\x0eGetCurrentCart\x12#.shop.cart.v1.GetCurrentCartRequest\x1a$.shop.cart.v1.GetCurrentCartResponse\x12\x46\n\x07SetItem\x12\x1c.shop.cart.v1.SetItemRequest\x1a\x1d.shop.cart.v1.SetItemResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,8 +38,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CART_VERSIONENTRY']._serialized_options = b'8\001'
   _globals['_CHECKOUTCARTREQUEST_SEENENTRY']._loaded_options = None
   _globals['_CHECKOUTCARTREQUEST_SEENENTRY']._serialized_options = b'8\001'
-  _globals['_CONSISTENCY']._serialized_start=1024
-  _globals['_CONSISTENCY']._serialized_end=1132
+  _globals['_CONSISTENCY']._serialized_start=1273
+  _globals['_CONSISTENCY']._serialized_end=1381
   _globals['_EDIT']._serialized_start=71
   _globals['_EDIT']._serialized_end=231
   _globals['_EDIT_SEENENTRY']._serialized_start=175
@@ -57,11 +57,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_EDITCARTRESPONSE']._serialized_start=705
   _globals['_EDITCARTRESPONSE']._serialized_end=757
   _globals['_CHECKOUTCARTREQUEST']._serialized_start=760
-  _globals['_CHECKOUTCARTREQUEST']._serialized_end=964
+  _globals['_CHECKOUTCARTREQUEST']._serialized_end=1008
   _globals['_CHECKOUTCARTREQUEST_SEENENTRY']._serialized_start=175
   _globals['_CHECKOUTCARTREQUEST_SEENENTRY']._serialized_end=218
-  _globals['_CHECKOUTCARTRESPONSE']._serialized_start=966
-  _globals['_CHECKOUTCARTRESPONSE']._serialized_end=1022
-  _globals['_CARTSERVICE']._serialized_start=1135
-  _globals['_CARTSERVICE']._serialized_end=1382
+  _globals['_CHECKOUTCARTRESPONSE']._serialized_start=1010
+  _globals['_CHECKOUTCARTRESPONSE']._serialized_end=1066
+  _globals['_GETCURRENTCARTREQUEST']._serialized_start=1068
+  _globals['_GETCURRENTCARTREQUEST']._serialized_end=1091
+  _globals['_GETCURRENTCARTRESPONSE']._serialized_start=1093
+  _globals['_GETCURRENTCARTRESPONSE']._serialized_end=1151
+  _globals['_SETITEMREQUEST']._serialized_start=1153
+  _globals['_SETITEMREQUEST']._serialized_end=1218
+  _globals['_SETITEMRESPONSE']._serialized_start=1220
+  _globals['_SETITEMRESPONSE']._serialized_end=1271
+  _globals['_CARTSERVICE']._serialized_start=1384
+  _globals['_CARTSERVICE']._serialized_end=1796
 # @@protoc_insertion_point(module_scope)

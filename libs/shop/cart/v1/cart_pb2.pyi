@@ -275,8 +275,11 @@ class CheckoutCartRequest(_message.Message):
     SEEN_FIELD_NUMBER: _builtins.int
     CARD_TOKEN_FIELD_NUMBER: _builtins.int
     SHIP_TO_FIELD_NUMBER: _builtins.int
+    COORDINATION_FIELD_NUMBER: _builtins.int
     cart_id: _builtins.str
     card_token: _builtins.str
+    coordination: _builtins.str
+    """The order's coordination mode, which the order service must allow. Defaults to `orchestrated`."""
     @_builtins.property
     def seen(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The version of the cart that the customer confirmed."""
@@ -290,12 +293,15 @@ class CheckoutCartRequest(_message.Message):
         seen: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         card_token: _builtins.str = ...,
         ship_to: _kernel_pb2.Address | None = ...,
+        coordination: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ship_to", b"ship_to"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_coordination", b"_coordination", "coordination", b"coordination", "ship_to", b"ship_to"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["card_token", b"card_token", "cart_id", b"cart_id", "seen", b"seen", "ship_to", b"ship_to"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_coordination", b"_coordination", "card_token", b"card_token", "cart_id", b"cart_id", "coordination", b"coordination", "seen", b"seen", "ship_to", b"ship_to"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__coordination: _TypeAlias = _typing.Literal["coordination"]  # noqa: Y015
+    _WhichOneofArgType__coordination: _TypeAlias = _typing.Literal["_coordination", b"_coordination"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__coordination) -> _WhichOneofReturnType__coordination | None: ...
 
 Global___CheckoutCartRequest: _TypeAlias = CheckoutCartRequest  # noqa: Y015
 
@@ -318,3 +324,83 @@ class CheckoutCartResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CheckoutCartResponse: _TypeAlias = CheckoutCartResponse  # noqa: Y015
+
+@_typing.final
+class GetCurrentCartRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetCurrentCartRequest: _TypeAlias = GetCurrentCartRequest  # noqa: Y015
+
+@_typing.final
+class GetCurrentCartResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CART_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def cart(self) -> Global___Cart: ...
+    def __init__(
+        self,
+        *,
+        cart: Global___Cart | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cart", b"cart"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cart", b"cart"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetCurrentCartResponse: _TypeAlias = GetCurrentCartResponse  # noqa: Y015
+
+@_typing.final
+class SetItemRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SKU_FIELD_NUMBER: _builtins.int
+    QUANTITY_FIELD_NUMBER: _builtins.int
+    sku: _builtins.str
+    quantity: _builtins.int
+    """The new quantity. 0 removes the product. Required, so that an omitted quantity removes nothing."""
+    def __init__(
+        self,
+        *,
+        sku: _builtins.str = ...,
+        quantity: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_quantity", b"_quantity", "quantity", b"quantity"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_quantity", b"_quantity", "quantity", b"quantity", "sku", b"sku"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__quantity: _TypeAlias = _typing.Literal["quantity"]  # noqa: Y015
+    _WhichOneofArgType__quantity: _TypeAlias = _typing.Literal["_quantity", b"_quantity"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__quantity) -> _WhichOneofReturnType__quantity | None: ...
+
+Global___SetItemRequest: _TypeAlias = SetItemRequest  # noqa: Y015
+
+@_typing.final
+class SetItemResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CART_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def cart(self) -> Global___Cart: ...
+    def __init__(
+        self,
+        *,
+        cart: Global___Cart | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cart", b"cart"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cart", b"cart"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetItemResponse: _TypeAlias = SetItemResponse  # noqa: Y015

@@ -50,6 +50,16 @@ class CartServiceStub:
                 request_serializer=shop_dot_cart_dot_v1_dot_cart__pb2.CheckoutCartRequest.SerializeToString,
                 response_deserializer=shop_dot_cart_dot_v1_dot_cart__pb2.CheckoutCartResponse.FromString,
                 _registered_method=True)
+        self.GetCurrentCart = channel.unary_unary(
+                '/shop.cart.v1.CartService/GetCurrentCart',
+                request_serializer=shop_dot_cart_dot_v1_dot_cart__pb2.GetCurrentCartRequest.SerializeToString,
+                response_deserializer=shop_dot_cart_dot_v1_dot_cart__pb2.GetCurrentCartResponse.FromString,
+                _registered_method=True)
+        self.SetItem = channel.unary_unary(
+                '/shop.cart.v1.CartService/SetItem',
+                request_serializer=shop_dot_cart_dot_v1_dot_cart__pb2.SetItemRequest.SerializeToString,
+                response_deserializer=shop_dot_cart_dot_v1_dot_cart__pb2.SetItemResponse.FromString,
+                _registered_method=True)
 
 
 class CartServiceServicer:
@@ -77,6 +87,20 @@ class CartServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetCurrentCart(self, request, context):
+        """Returns the caller's current cart, which is never an ordered one.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetItem(self, request, context):
+        """Sets a product's quantity in the current cart. The client needs no device id and no version vector.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_CartServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -94,6 +118,16 @@ def add_CartServiceServicer_to_server(servicer, server):
                     servicer.CheckoutCart,
                     request_deserializer=shop_dot_cart_dot_v1_dot_cart__pb2.CheckoutCartRequest.FromString,
                     response_serializer=shop_dot_cart_dot_v1_dot_cart__pb2.CheckoutCartResponse.SerializeToString,
+            ),
+            'GetCurrentCart': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetCurrentCart,
+                    request_deserializer=shop_dot_cart_dot_v1_dot_cart__pb2.GetCurrentCartRequest.FromString,
+                    response_serializer=shop_dot_cart_dot_v1_dot_cart__pb2.GetCurrentCartResponse.SerializeToString,
+            ),
+            'SetItem': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetItem,
+                    request_deserializer=shop_dot_cart_dot_v1_dot_cart__pb2.SetItemRequest.FromString,
+                    response_serializer=shop_dot_cart_dot_v1_dot_cart__pb2.SetItemResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -178,6 +212,60 @@ class CartService:
             '/shop.cart.v1.CartService/CheckoutCart',
             shop_dot_cart_dot_v1_dot_cart__pb2.CheckoutCartRequest.SerializeToString,
             shop_dot_cart_dot_v1_dot_cart__pb2.CheckoutCartResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetCurrentCart(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/shop.cart.v1.CartService/GetCurrentCart',
+            shop_dot_cart_dot_v1_dot_cart__pb2.GetCurrentCartRequest.SerializeToString,
+            shop_dot_cart_dot_v1_dot_cart__pb2.GetCurrentCartResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetItem(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/shop.cart.v1.CartService/SetItem',
+            shop_dot_cart_dot_v1_dot_cart__pb2.SetItemRequest.SerializeToString,
+            shop_dot_cart_dot_v1_dot_cart__pb2.SetItemResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,10 @@ class CartServiceStub:
     """Merges edits into a cart. Sending an edit again has no effect."""
     CheckoutCart: _grpc.UnaryUnaryMultiCallable[_cart_pb2.CheckoutCartRequest, _cart_pb2.CheckoutCartResponse]
     """Places an order for a cart's items, once. A retry returns the same order."""
+    GetCurrentCart: _grpc.UnaryUnaryMultiCallable[_cart_pb2.GetCurrentCartRequest, _cart_pb2.GetCurrentCartResponse]
+    """Returns the caller's current cart, which is never an ordered one."""
+    SetItem: _grpc.UnaryUnaryMultiCallable[_cart_pb2.SetItemRequest, _cart_pb2.SetItemResponse]
+    """Sets a product's quantity in the current cart. The client needs no device id and no version vector."""
 
 @_typing.type_check_only
 class CartServiceAsyncStub(CartServiceStub):
@@ -51,6 +55,10 @@ class CartServiceAsyncStub(CartServiceStub):
     """Merges edits into a cart. Sending an edit again has no effect."""
     CheckoutCart: _aio.UnaryUnaryMultiCallable[_cart_pb2.CheckoutCartRequest, _cart_pb2.CheckoutCartResponse]  # type: ignore[assignment]
     """Places an order for a cart's items, once. A retry returns the same order."""
+    GetCurrentCart: _aio.UnaryUnaryMultiCallable[_cart_pb2.GetCurrentCartRequest, _cart_pb2.GetCurrentCartResponse]  # type: ignore[assignment]
+    """Returns the caller's current cart, which is never an ordered one."""
+    SetItem: _aio.UnaryUnaryMultiCallable[_cart_pb2.SetItemRequest, _cart_pb2.SetItemResponse]  # type: ignore[assignment]
+    """Sets a product's quantity in the current cart. The client needs no device id and no version vector."""
 
 class CartServiceServicer(metaclass=_abc_1.ABCMeta):
     """Keeps the caller's shopping carts, which several devices may edit concurrently and offline."""
@@ -78,5 +86,21 @@ class CartServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cart_pb2.CheckoutCartResponse, _abc.Awaitable[_cart_pb2.CheckoutCartResponse]]:
         """Places an order for a cart's items, once. A retry returns the same order."""
+
+    @_abc_1.abstractmethod
+    def GetCurrentCart(
+        self,
+        request: _cart_pb2.GetCurrentCartRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cart_pb2.GetCurrentCartResponse, _abc.Awaitable[_cart_pb2.GetCurrentCartResponse]]:
+        """Returns the caller's current cart, which is never an ordered one."""
+
+    @_abc_1.abstractmethod
+    def SetItem(
+        self,
+        request: _cart_pb2.SetItemRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cart_pb2.SetItemResponse, _abc.Awaitable[_cart_pb2.SetItemResponse]]:
+        """Sets a product's quantity in the current cart. The client needs no device id and no version vector."""
 
 def add_CartServiceServicer_to_server(servicer: CartServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -97,7 +97,7 @@ class CartStoreConformance:
         cart = await store.load(key, QUORUM)
         assert (cart.order_id, cart.card_digest, cart.items) == ("ord_1", "", {})
 
-    async def test_only_an_expiry_makes_room_for_another_cart(
+    async def test_only_an_expiry_or_an_order_makes_room_for_another_cart(
         self, store: CartStore, key: CartKey, abandon: Abandon
     ) -> None:
         keys = [key._replace(cart_id=str(number)) for number in range(MAX_CARTS)]
@@ -111,6 +111,9 @@ class CartStoreConformance:
         await store.update(key, WITH_LAMP.merge, ALL)
         with pytest.raises(ConflictError, match=f"at most {MAX_CARTS} carts"):
             await store.update(keys[0], WITH_LAMP.merge, ALL)
+
+        await store.update(keys[1], Cart(order_id="ord_1").merge, ALL)
+        await store.update(keys[0], WITH_LAMP.merge, ALL)
 
     async def test_deleting_a_customer_leaves_nothing_and_spares_others(
         self, store: CartStore, key: CartKey, abandon: Abandon, delete_customer: DeleteCustomer

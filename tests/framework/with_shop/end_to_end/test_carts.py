@@ -67,6 +67,21 @@ def test_an_offline_device_loses_no_item_and_brings_none_back(ada: Customer) -> 
     assert (merged["version"], merged["stale"]) == ({"laptop": 2, "phone": 2}, False)
 
 
+def test_a_checkout_passes_on_its_coordination_mode(shop: PlatformClient, ada: Customer) -> None:
+    ada.edit("phone", {}, "lamp", 1)
+    body = {
+        "seen": {"phone": 1},
+        "card_token": "tok_ok",
+        "ship_to": SERVED_ADDRESS,
+        "coordination": "tcc",
+    }
+
+    ordered = shop.post("cart", "/v1/carts/home/checkout", body, **ada.headers).raise_for_status()
+
+    order = shop.get("order", f"/v1/orders/{ordered.json()['order_id']}?as_of=1", **ada.headers)
+    assert order.json()["coordination"] == "tcc"
+
+
 def test_customers_with_the_same_cart_id_share_nothing(shop: PlatformClient, ada: Customer) -> None:
     grace = Customer(shop)
     ada.edit("phone", {}, "lamp", 1)

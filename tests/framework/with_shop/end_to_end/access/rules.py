@@ -151,12 +151,14 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         **_HEALTH,
         **_allow(Rule("user"), "GET /v1/carts/{cart_id}", "POST /v1/carts/{cart_id}/edits"),
         "POST /v1/carts/{cart_id}/checkout": Rule("user"),
+        **_allow(Rule("user"), "GET /v1/current-cart", "PUT /v1/current-cart/items/{sku}"),
     },
     ("cart", "gRPC"): {
         **_GRPC_TOOLS,
         **_allow(
             Rule("user"), *_methods("shop.cart.v1.CartService", "GetCart EditCart CheckoutCart")
         ),
+        **_allow(Rule("user"), *_methods("shop.cart.v1.CartService", "GetCurrentCart SetItem")),
     },
     ("cart", "admin HTTP"): _ADMIN,
     ("cart", "internal gRPC"): {**_OPEN_TOOLS, _WATCH: NO_SERVICE},
