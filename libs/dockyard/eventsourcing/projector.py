@@ -8,6 +8,7 @@ docs/patterns/cqrs.md.
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from datetime import timedelta
 
 from dockyard.clock import Clock, fail_on_stray_cancellation, wait_for_event
 from dockyard.db.connection import Connection
@@ -33,6 +34,8 @@ RETRY_DELAY_SECONDS = 1.0
 # Delay after a batch that has caught up, so that a busy projector applies a few dozen events at a time. A request that
 # waits for a position ends the delay early.
 LINGER_SECONDS = 0.25
+# An older event gets no span. Otherwise the traces of all past events would displace the recent ones.
+MAX_TRACED_AGE = timedelta(days=1)
 
 log = get_logger(__name__)
 
@@ -75,7 +78,7 @@ class Projector:
         self._waiter_count = 0
         self._position_changed = asyncio.Condition()
 
-        traced = _with_tracing(name, apply)
+        traced = _with_tracing(name, apply, clock)
         self._updater = ProjectionUpdater(
             database, name, source, traced, quarantine=quarantine, guard=guard
         )
@@ -350,13 +353,14 @@ def _is_up_to_date(page: EventPage, quarantine: QuarantineStats) -> bool:
     return page.reached >= page.newest and not quarantine.count
 
 
-def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandler:
-    """Wrap a projection handler so that each event gets a `project <type>` span in its original trace.
+def _with_tracing(projection: str, apply: ProjectionHandler, clock: Clock) -> ProjectionHandler:
+    """Wrap a projection handler so that each recent event gets a `project <type>` span in its original trace.
 
     A batch that fails is applied again, so its spans are not exported.
     """
 
     async def traced(connection: Connection, events: Sequence[StoredEvent]) -> None:
+        traced_since = clock.now() - MAX_TRACED_AGE
         spans = [
             start_child_span(
                 name_span(event),
@@ -364,6 +368,7 @@ def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandle
                 attributes={names.PROJECTION: projection},
             )
             for event in events
+            if event.recorded_at >= traced_since
         ]
         with use_context(batch_context(spans)):
             await apply(connection, events)
