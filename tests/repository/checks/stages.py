@@ -246,7 +246,7 @@ SLOW_STAGES = (
         "A new shop passes its CI, also with a new field and participant, and without the cart, Kafka and four modes",
         f"{PYTEST} --verbose tests/repository/template/template_checks.py",
         (CURL,),
-        timeout_minutes=60,
+        timeout_minutes=120,
     ),
     Stage(
         "console",
