@@ -4,6 +4,7 @@ from datetime import date
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Query, Security
+from pydantic import BeforeValidator
 from pydantic.json_schema import SkipJsonSchema
 
 from dockyard import authenticate
@@ -20,10 +21,18 @@ router = APIRouter(
     dependencies=[Security(authenticate, scopes=[REPORTS])],
 )
 
-FirstDay = Annotated[
-    date | SkipJsonSchema[None], Query(description="Defaults to 29 days before `last_day`.")
-]
-LastDay = Annotated[date | SkipJsonSchema[None], Query(description="Defaults to today, in UTC.")]
+
+def _parse_day(text: str) -> date:
+    """Accept only a date. Pydantic would also read a number as a Unix time."""
+    try:
+        return date.strptime(text, "%Y-%m-%d")
+    except ValueError:
+        raise ValueError("must be a date such as 2026-01-31") from None
+
+
+Day = Annotated[date | SkipJsonSchema[None], BeforeValidator(_parse_day)]
+FirstDay = Annotated[Day, Query(description="Defaults to 29 days before `last_day`.")]
+LastDay = Annotated[Day, Query(description="Defaults to today, in UTC.")]
 
 
 class DailySalesListOut(ResponseBody):

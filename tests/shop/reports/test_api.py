@@ -88,6 +88,7 @@ def test_reports_need_the_scope(customer: Customer) -> None:
         "first_day=2026-02-01&last_day=2026-01-31",
         "first_day=2025-01-01&last_day=2026-01-02",
         "last_day=yesterday",
+        "last_day=0",
     ],
 )
 def test_an_invalid_period_is_refused(staff: Staff, query: str) -> None:
