@@ -62,6 +62,7 @@ class CheckoutIn(RequestBody):
     coordination: Annotated[str, KEYWORD] = Field(
         default=CoordinationMode.ORCHESTRATED.value,
         description="The order's coordination mode, which the order service must allow.",
+        json_schema_extra={"enum": [mode.value for mode in CoordinationMode]},
     )
 
 
