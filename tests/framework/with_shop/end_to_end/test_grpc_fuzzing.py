@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from dockyard import Action
-from dockyard.v1 import coordination_pb2, participant_pb2, participant_pb2_grpc
+from dockyard.v1 import coordination_pb2, history_pb2, participant_pb2, participant_pb2_grpc
 from dockyard_cli.commands.call import ReflectionClient
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.system import HOST
@@ -21,6 +21,7 @@ from shop.order.v1 import erasure_pb2, order_pb2, products_pb2
 from shop.payment.v1 import payment_pb2
 from shop.reports.v1 import reports_pb2
 from shop.shipping.v1 import shipping_pb2
+from shop.topics import ORDERS
 from tests.framework.with_shop.end_to_end.random_protobuf_messages import GARBAGE, random_message
 from tests.support.platform_client import full_access_headers
 
@@ -30,14 +31,19 @@ SEED = os.environ.get("DOCKYARD_SEED", "0")
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_TIMEOUT_SECONDS = 30.0
 CONTRACTS = {
-    "order": (order_pb2, products_pb2, erasure_pb2, coordination_pb2),
+    "order": (order_pb2, products_pb2, erasure_pb2, coordination_pb2, history_pb2),
     "inventory": (inventory_pb2, participant_pb2),
     "payment": (payment_pb2, participant_pb2),
     "shipping": (shipping_pb2, participant_pb2),
     "cart": (cart_pb2,),
     "reports": (reports_pb2,),
 }
-INTERNAL_METHOD_PREFIXES = ("dockyard.v1.ParticipantService/", "dockyard.v1.CoordinatorService/")
+READ_HISTORY = "dockyard.v1.HistoryService/Read"
+INTERNAL_METHOD_PREFIXES = (
+    "dockyard.v1.ParticipantService/",
+    "dockyard.v1.CoordinatorService/",
+    READ_HISTORY,
+)
 # DEADLINE_EXCEEDED is allowed because a request can specify a long wait. UNAUTHENTICATED and PERMISSION_DENIED are not,
 # because they mean that the request did not reach the method.
 ALLOWED_STATUS_CODES = {
@@ -72,6 +78,8 @@ def port_for(platform: LocalPlatform, service: str, method: str) -> int:
 
 def metadata_for(platform: LocalPlatform, service: str, method: str) -> tuple[tuple[str, str], ...]:
     """Return the credentials of a service or user that may call a method."""
+    if method == READ_HISTORY:
+        return platform.peer_metadata("reports", service)
     if method.startswith(INTERNAL_METHOD_PREFIXES):
         return platform.peer_metadata("inventory" if service == "order" else "order", service)
     if method.endswith("/EraseMe"):  # The other methods need a user who can still order.
@@ -104,13 +112,17 @@ def test_fuzzed_requests_never_cause_internal_errors(
         b"",
         *(random_message(request_type, rng).SerializeToString() for _ in range(CALLS)),
     ]
+    # A reader may ask only for its topic. Of two values for one field, protobuf keeps the last.
+    topic = history_pb2.ReadRequest(topic=ORDERS.name).SerializeToString()
+    suffix = topic if method == READ_HISTORY else b""
+
     with grpc.insecure_channel(f"{HOST}:{port_for(fuzz_platform, service, method)}") as channel:
         # Read every response: a unary call to a streaming method hangs until its deadline if there are two.
         call = channel.unary_stream(
             f"/{method}", request_serializer=lambda sent: sent, response_deserializer=bytes
         )
         metadata = metadata_for(fuzz_platform, service, method)
-        statuses = {message: _call_status(call, message, metadata) for message in sent}
+        statuses = {message: _call_status(call, message + suffix, metadata) for message in sent}
     unexpected = {
         message: status
         for message, status in statuses.items()
