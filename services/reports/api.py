@@ -22,15 +22,8 @@ router = APIRouter(
 )
 
 
-def _parse_day(text: str) -> date:
-    """Accept only a date. Pydantic would also read a number as a Unix time."""
-    try:
-        return date.strptime(text, "%Y-%m-%d")
-    except ValueError:
-        raise ValueError("must be a date such as 2026-01-31") from None
-
-
-Day = Annotated[date | SkipJsonSchema[None], BeforeValidator(_parse_day)]
+# Pydantic's own parser would read a number as a Unix time.
+Day = Annotated[date | SkipJsonSchema[None], BeforeValidator(queries.parse_day)]
 FirstDay = Annotated[Day, Query(description="Defaults to 29 days before `last_day`.")]
 LastDay = Annotated[Day, Query(description="Defaults to today, in UTC.")]
 

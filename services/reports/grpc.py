@@ -44,6 +44,6 @@ def _parse_period(period: pb.Period) -> Period:
 
 def _parse_day(field: str, text: str) -> date | None:
     try:
-        return date.fromisoformat(text) if text else None
-    except ValueError:
-        raise invalid_field_error(field, "must be a date such as 2026-01-31") from None
+        return queries.parse_day(text) if text else None
+    except ValueError as error:
+        raise invalid_field_error(field, str(error)) from None

@@ -40,6 +40,14 @@ class Period:
     last_day: date
 
 
+def parse_day(text: str) -> date:
+    """Return the day that a client has named. Raises `ValueError` with the requirement."""
+    try:
+        return date.strptime(text, "%Y-%m-%d")
+    except ValueError:
+        raise ValueError("must be a date such as 2026-01-31") from None
+
+
 def resolve_period(first_day: date | None, last_day: date | None) -> Period:
     """Fill in the ends that a client has left out. Raises `InvalidRequestError` for an empty or too long range."""
     last_day = last_day or service.context.clock.now().date()
