@@ -4,130 +4,179 @@
 
 A checkout knows nothing of this sequence. The next request for the current cart finds it ordered, and moves on. So a
 crash between the two loses nothing.
+
+All tabs edit as one device, so two edits must never get the same number. A lock would not ensure that, because a write
+to Cassandra can arrive after its lock has ended. A request therefore stages its edit in the customer's row, provided
+that the row is still as it was read. Every request copies the staged edits to the store before it reads the cart.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, nullcontext, suppress
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
 
+import msgspec
+from sqlalchemy import ColumnElement, update
 from sqlalchemy.dialects.postgresql import insert
 
-from cart.domain import Cart
-from cart.handlers import store
+from cart.domain import Cart, Edit
 from cart.models import CurrentCartRow
 from cart.orders import get_order
+from cart.parts import store
 from cart.schemas import CartOut
 from cart.service import service
 from cart.store import CartKey, Consistency
 from dockyard import ConflictError, InDoubtError, UnavailableError
 from shop.customers import current_customer_id
 
-# How many carts a request may find ordered, one after the other.
-MAX_ORDERED_CARTS = 3
+# An attempt fails only if another request of the same customer has succeeded.
+MAX_ATTEMPTS = 50
 # A request waits this long for the order service. A later request moves the items that it could not.
 ORDER_TIMEOUT_SECONDS = 2.0
+BUSY = "the current cart keeps changing; repeat the request"
 
-Change = Callable[[Cart], Cart]
+
+class Change(NamedTuple):
+    """New edits of the current cart, and the earlier carts that are left after them."""
+
+    edits: Sequence[Edit]
+    earlier_carts: Mapping[str, bool]
 
 
 async def get_current_cart(authorization: str) -> CartOut:
-    """Return the caller's current cart."""
+    """Return the caller's current cart, with those items of earlier carts that will not be delivered."""
     row, cart = await _find_open_cart()
-    return await _add_returned_items(row, cart, authorization)
 
-
-async def set_item(sku: str, quantity: int, authorization: str) -> CartOut:
-    """Set a product's quantity in the caller's current cart. Raises `ConflictError` if that would be too large."""
-    row, cart = await _find_open_cart(partial(Cart.set_quantity, sku=sku, quantity=quantity))
-    return await _add_returned_items(row, cart, authorization)
-
-
-async def _add_returned_items(row: CurrentCartRow, cart: Cart, authorization: str) -> CartOut:
-    """Return the current cart, with those items of earlier carts that will not be delivered."""
     if row.earlier_carts:
         with suppress(UnavailableError, InDoubtError, ConflictError, TimeoutError):
-            for cart_id, has_moved_edits in row.earlier_carts.items():
-                await _move_items(cart_id, authorization, has_moved_edits=has_moved_edits)
+            for cart_id in row.earlier_carts:
+                await _move_items(cart_id, authorization)
 
         row, cart = await _find_open_cart()
 
     return CartOut.of(row.cart_id, cart, stale=False)
 
 
-async def _find_open_cart(change: Change | None = None) -> tuple[CurrentCartRow, Cart]:
-    """Return the first cart that is not ordered, after applying `change` to it."""
-    row = await _load_row()
+async def set_item(sku: str, quantity: int, authorization: str) -> CartOut:
+    """Set a product's quantity in the caller's current cart. Raises `ConflictError` if that would be too large."""
+    await _stage(lambda row, cart: Change(cart.edits_to_set(sku, quantity), row.earlier_carts))
 
-    for _ in range(MAX_ORDERED_CARTS):
-        key = CartKey(row.customer_id, row.cart_id)
-        cart = await (_update(key, change) if change else store().load(key, Consistency.QUORUM))
-        if not cart.order_id:
-            return row, cart
-
-        async with _lock_row() as row:
-            if row.cart_id == key.cart_id:
-                row.cart_id = f"after-{cart.order_id}"
-                row.earlier_carts = row.earlier_carts | {key.cart_id: False}
-
-    raise UnavailableError("the current cart keeps being ordered; repeat the request")
+    try:
+        return await get_current_cart(authorization)
+    except UnavailableError as error:
+        raise InDoubtError("the edit is stored, but not confirmed; repeat the request") from error
 
 
-async def _move_items(cart_id: str, authorization: str, *, has_moved_edits: bool) -> None:
+async def _move_items(cart_id: str, authorization: str) -> None:
     """Give the current cart an earlier cart's edits that were not ordered, and the rest if the order is rejected."""
-    key = CartKey(current_customer_id(), cart_id)
-    earlier = await store().load(key, Consistency.QUORUM)
+    earlier = await store().load(CartKey(current_customer_id(), cart_id), Consistency.QUORUM)
     status = ""
+    ordered: Mapping[str, int] = {}
 
     # An expired cart has no items.
     if earlier.items:
         async with asyncio.timeout(ORDER_TIMEOUT_SECONDS):
-            order = await get_order(earlier.order_id, authorization)
+            status, ordered = await get_order(earlier.order_id, authorization)
 
-        status = order.status
-        ordered = dict(earlier.items.items() & order.items.items())
-        unordered = dict(earlier.items.items() - order.items.items())
+    def move(row: CurrentCartRow, cart: Cart) -> Change:
+        if cart_id not in row.earlier_carts:
+            return Change([], row.earlier_carts)
 
-        if unordered and not has_moved_edits:
-            device = f"edits-{earlier.order_id}"
-            await _find_open_cart(partial(Cart.add_once, device=device, items=unordered))
-        if status == "rejected":
-            device = f"rejected-{earlier.order_id}"
-            await _find_open_cart(partial(Cart.add_once, device=device, items=ordered))
-
-    if status == "pending" and has_moved_edits:
-        return
-
-    async with _lock_row() as row:
         carts = dict(row.earlier_carts)
-        if status != "pending":
-            carts.pop(cart_id, None)
-        elif cart_id in carts:
+        has_moved_edits = carts.pop(cart_id)
+        items = {} if has_moved_edits else dict(earlier.items.items() - ordered.items())
+
+        if status == "rejected":
+            items.update(earlier.items.items() & ordered.items())
+        elif status == "pending":
             carts[cart_id] = True
-        row.earlier_carts = carts
+
+        return Change(cart.edits_to_add(items), carts)
+
+    await _stage(move)
 
 
-async def _update(key: CartKey, change: Change) -> Cart:
-    """Change a cart, unless it is ordered."""
-    # All tabs edit as one device, so their edits must not overlap. PostgreSQL's store locks the cart by itself.
-    async with _lock_row() if store().is_replicated else nullcontext():
-        return await store().update(
-            key, lambda cart: cart if cart.order_id else change(cart), Consistency.QUORUM
+async def _stage(decide: Callable[[CurrentCartRow, Cart], Change]) -> None:
+    """Store the change that `decide` returns for the current cart. Decide again if another request comes first."""
+    for _ in range(MAX_ATTEMPTS):
+        row, cart = await _find_open_cart()
+        edits, earlier_carts = decide(row, cart)
+        if not edits and earlier_carts == row.earlier_carts:
+            return
+
+        if edits and not cart.edits:
+            # The store may refuse a new cart, which it must do before the edit is staged.
+            await store().update(_key_of(row), Cart().merge, Consistency.QUORUM)
+
+        staged_edits = msgspec.to_builtins(edits)
+        if await _change_row(row, staged_edits=staged_edits, earlier_carts=earlier_carts):
+            return
+
+    raise UnavailableError(BUSY)
+
+
+async def _find_open_cart() -> tuple[CurrentCartRow, Cart]:
+    """Return the first cart that is not ordered, once it has all staged edits."""
+    for _ in range(MAX_ATTEMPTS):
+        row = await _load_row()
+        if row.staged_edits:
+            await _copy_staged_edits(row)
+            continue
+
+        cart = await store().load(_key_of(row), Consistency.QUORUM)
+        if not cart.order_id:
+            return row, cart
+
+        earlier_carts = row.earlier_carts | {row.cart_id: False}
+        await _change_row(row, cart_id=f"after-{cart.order_id}", earlier_carts=earlier_carts)
+
+    raise UnavailableError(BUSY)
+
+
+async def _copy_staged_edits(row: CurrentCartRow) -> None:
+    """Merge a row's staged edits into its cart, and remove them from the row. Both steps can be repeated."""
+    edits = msgspec.convert(row.staged_edits, tuple[Edit, ...])
+
+    def merge(cart: Cart) -> Cart:
+        merged = cart.merge(Cart(edits=edits))
+        # The edits that they have seen are missing only if the cart has been deleted since.
+        return cart if edits[0] in merged.pending else merged
+
+    await store().update(_key_of(row), merge, Consistency.QUORUM)
+
+    async with service.transaction() as tx:
+        await tx.session.execute(
+            update(CurrentCartRow).where(_is_unchanged(row)).values(staged_edits=[])
         )
 
 
+async def _change_row(row: CurrentCartRow, **values: object) -> bool:
+    """Update the caller's row, unless it has changed since `row` was read. Return whether it was updated."""
+    statement = (
+        update(CurrentCartRow)
+        .where(_is_unchanged(row))
+        .values(revision=row.revision + 1, **values)
+        .returning(CurrentCartRow.revision)
+    )
+    async with service.transaction() as tx:
+        return await tx.session.scalar(statement) is not None
+
+
+def _is_unchanged(row: CurrentCartRow) -> ColumnElement[bool]:
+    # The revision starts again after an erasure, but the cart's id is new.
+    return (
+        (CurrentCartRow.customer_id == row.customer_id)
+        & (CurrentCartRow.cart_id == row.cart_id)
+        & (CurrentCartRow.revision == row.revision)
+    )
+
+
 async def _load_row() -> CurrentCartRow:
+    """Return the caller's row, and create it if necessary."""
     async with service.session() as session:
         if stored := await session.get(CurrentCartRow, current_customer_id()):
             return stored
 
-    async with _lock_row() as row:
-        return row
-
-
-@asynccontextmanager
-async def _lock_row() -> AsyncIterator[CurrentCartRow]:
-    """Open a transaction that locks the caller's row, and creates it if necessary."""
     # The first id is new after an erasure too, because the order service still knows the keys of the erased carts.
     first_id = service.context.ids.new("cart")
     upsert = (
@@ -140,4 +189,8 @@ async def _lock_row() -> AsyncIterator[CurrentCartRow]:
 
     async with service.transaction() as tx:
         rows = await tx.session.scalars(upsert.returning(CurrentCartRow))
-        yield rows.one()
+        return rows.one()
+
+
+def _key_of(row: CurrentCartRow) -> CartKey:
+    return CartKey(row.customer_id, row.cart_id)

@@ -139,26 +139,28 @@ class Cart(Struct, frozen=True):
         kept = tuple(edit for edit in cart.edits if edit == last or edit.is_in(last.seen))
         return replace(cart, edits=kept)
 
-    def set_quantity(self, sku: str, quantity: int) -> Cart:
-        """Apply an edit that has seen this whole cart. A repeat keeps the version, so an open checkout stays valid."""
-        if self.items.get(sku, 0) == quantity:
-            return self
-        return self.apply([Edit(SERVICE_DEVICE, self.version, sku, quantity)])
+    def edits_to_set(self, sku: str, quantity: int) -> list[Edit]:
+        """Return the service's edit that sets a quantity. A repeat needs none, so an open checkout stays valid.
 
-    def add_once(self, device: str, items: Mapping[str, int]) -> Cart:
-        """Add the products that the cart lacks as a device's first edits, unless it has made them already.
-
-        The result may exceed the cart's limits, as a merge may.
+        Raises:
+            ConflictError: If the cart would grow past a limit.
         """
-        if device in self.version:
-            return self
+        if self.items.get(sku, 0) == quantity:
+            return []
 
-        missing = sorted(items.keys() - self.items.keys())
-        edits = [
-            Edit(device, {device: count} if count else {}, sku, items[sku])
-            for count, sku in enumerate(missing)
-        ]
-        return self.merge(Cart(edits=tuple(edits)))
+        edits = [Edit(SERVICE_DEVICE, self.version, sku, quantity)]
+        self.apply(edits)
+        return edits
+
+    def edits_to_add(self, items: Mapping[str, int]) -> list[Edit]:
+        """Return the service's edits that add the products which the cart lacks. They may exceed its limits."""
+        edits = []
+        seen = self.version
+        for sku in sorted(items.keys() - self.items.keys()):
+            edit = Edit(SERVICE_DEVICE, seen, sku, items[sku])
+            edits.append(edit)
+            seen = _maximum([*seen.items(), edit.dot])
+        return edits
 
     def summarise(self) -> Cart:
         """Return the fields that an expired cart keeps. With the version, its devices can continue to edit."""

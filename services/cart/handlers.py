@@ -1,42 +1,25 @@
 """The operations on the caller's carts, for the REST and gRPC APIs, and the erasure of a customer's carts."""
 
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from importlib.util import find_spec
 
 from sqlalchemy import delete
 
 from cart.domain import Cart, Edit, already_ordered_error
 from cart.models import CurrentCartRow
 from cart.orders import order_matches, place_order
-from cart.postgres import PostgresCartStore, purge_carts
+from cart.parts import store
+from cart.postgres import purge_carts
 from cart.schemas import CartOut, CheckoutIn, EditsIn
 from cart.service import service
-from cart.store import CartKey, CartStore, Consistency
-from dockyard import InDoubtError, ServiceContext, StartupError, Transaction, UnavailableError
+from cart.store import CartKey, Consistency
+from dockyard import InDoubtError, Transaction, UnavailableError
 from dockyard.db import PurgeTask
 from dockyard.resilience import RateLimitPolicy
 from shop.cart.erasures import ERASURES, CartErasureRequested, CartsErased
 from shop.customers import current_customer_id
-
-
-@service.resource
-async def store(context: ServiceContext) -> AsyncIterator[CartStore]:
-    if not service.settings.cassandra_hosts:
-        yield PostgresCartStore()
-        return
-
-    if find_spec("cassandra") is None:
-        raise StartupError(
-            "CASSANDRA_HOSTS is set, but the driver is missing: run `make install-cassandra-driver`"
-        )
-
-    from cart.cassandra import open_store  # noqa: PLC0415  (load the driver only if it is used)
-
-    async with open_store(service.settings, context.ids.new) as cassandra_store:
-        yield cassandra_store
 
 
 @service.background

@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Any
 
-from sqlalchemy import DateTime, Index, Text, false, func
+from sqlalchemy import BigInteger, DateTime, Index, Text, false, func
 from sqlalchemy.dialects.postgresql import JSONB
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, registry
 
@@ -28,8 +28,11 @@ class CartRow(Base):
 class CurrentCartRow(Base):
     """The id of a customer's current cart.
 
-    `earlier_carts` has the ids of ordered carts whose items may still return. A cart's value is true once the edits
-    that its order lacks have moved to a later cart.
+    Attributes:
+        earlier_carts: The ids of ordered carts whose items may still return. A cart's value is true once the edits
+            that its order lacks have moved to a later cart.
+        staged_edits: The accepted `cart.domain.Edit`s that the store may lack.
+        revision: The number of times that edits were staged, or the other columns changed.
     """
 
     __tablename__ = "current_carts"
@@ -37,3 +40,5 @@ class CurrentCartRow(Base):
     customer_id: Mapped[str] = mapped_column(primary_key=True)
     cart_id: Mapped[str]
     earlier_carts: Mapped[dict[str, bool]] = mapped_column(JSONB)
+    staged_edits: Mapped[list[dict[str, Any]]] = mapped_column(JSONB, server_default="[]")
+    revision: Mapped[int] = mapped_column(BigInteger, server_default="0")

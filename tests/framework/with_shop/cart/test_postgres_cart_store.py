@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from cart.handlers import store as open_store
 from cart.main import service
+from cart.parts import store as open_store
 from cart.store import CartKey, CartStore
 from tests.framework.with_shop.cart.cart_store import (
     ALL,
