@@ -34,6 +34,9 @@ class TripServicer(trips_pb2_grpc.TripServiceServicer):
 **Claims** such as a tenant or an e-mail address are in `Caller.claims`. A claim that a request reads must be equal in
 a retry with the same idempotency key.
 
+**Web pages** sign their users in with `OpenIdClient`, and keep the token in a `BrowserSession`. Their access rule
+passes it to `verify_token`.
+
 **Tokens** come from an OpenID Connect provider, named by the setting `AUTH_ISSUER`. Without one, `dockyard up` creates
 a development key, and `dockyard token NAME` signs tokens with it. See docs/operate/authentication.md.
 """

@@ -159,10 +159,23 @@ async def identify(connection: HTTPConnection) -> Caller:
     if connection.scope["type"] == "websocket":
         headers += [f"Bearer {token}" for token in connection.query_params.getlist("access_token")]
 
-    token = parse_bearer(headers)
-    verifier: TokenVerifier = get_service_app(connection).state.token_verifier
-    caller = await verifier.verify(token)
+    caller = await verify_token(connection, parse_bearer(headers))
     return _record(connection, caller)
+
+
+async def verify_token(connection: HTTPConnection, token: str) -> Caller:
+    """Verify an access token as `authenticate` does, and return its user. An `access_rule` for a cookie can use it.
+
+    Args:
+        connection: The request that is being served.
+        token: The token, without the word `Bearer`.
+
+    Raises:
+        UnauthenticatedError: If the token is invalid.
+        UnavailableError: If its key is unknown and the issuer is unavailable.
+    """
+    verifier: TokenVerifier = get_service_app(connection).state.token_verifier
+    return await verifier.verify(token)
 
 
 def record_callers_of_overrides(apps: Iterable[FastAPI]) -> None:

@@ -1,4 +1,5 @@
 from .app import parse_prefer_wait as parse_prefer_wait
+from .browser_security import BrowserSecurityMiddleware as BrowserSecurityMiddleware
 from .json_bodies import JsonLimits as JsonLimits
 from .json_bodies import RequestBody as RequestBody
 from .json_bodies import ResponseBody as ResponseBody

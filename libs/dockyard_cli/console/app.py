@@ -1,7 +1,4 @@
-"""The console's FastAPI application: its routes, static files, error pages and protection in the browser.
-
-The protection is a content security policy, and a defence against forged requests (CSRF).
-"""
+"""The console's FastAPI application: its routes, static files and error pages."""
 
 import asyncio
 from contextlib import suppress
@@ -11,12 +8,11 @@ from pathlib import Path
 from fastapi import APIRouter, Depends, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import FileResponse
-from starlette.datastructures import Headers, MutableHeaders
 from starlette.exceptions import HTTPException
-from starlette.responses import PlainTextResponse
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from dockyard.errors import DockyardError, NotFoundError, UnauthenticatedError
+from dockyard.http.browser_security import BrowserSecurityMiddleware
 from dockyard.http.problem_details import to_http_status
 from dockyard.validation import KEYWORD
 from dockyard_cli.api_client import ApiResponseError
@@ -38,15 +34,6 @@ PLAIN_MESSAGES = {"string_pattern_mismatch": "the format is wrong"}
 MAX_TIMERS = 50
 TIMER_CHECK_INTERVAL_SECONDS = 10.0
 TIMER_CHECK_TIMEOUT_SECONDS = 0.5
-
-SECURITY_HEADERS = {
-    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self';"
-    " connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-    # With `no-referrer`, browsers would send `Origin: null` with the console's own forms.
-    "Referrer-Policy": "same-origin",
-    "X-Content-Type-Options": "nosniff",
-    "Cache-Control": "no-store",
-}
 
 open_routes = APIRouter()
 overview_routes = APIRouter()
@@ -164,7 +151,7 @@ class _StripPrefixMiddleware:
 async def _show_error(request: Request, error: Exception) -> Response:
     console: Console = request.app.state.console
     if isinstance(error, UnauthenticatedError) and request.method == "GET":
-        has_expired = console.session_cookie in request.cookies
+        has_expired = bool(console.session.read_token(request))
         link = console.url("/sign-in", next=console.link_to(request), expired=has_expired)
         return console.redirect(link)
 
@@ -190,38 +177,3 @@ def _describe(error: Exception) -> tuple[int, str]:
             assert isinstance(error, HTTPException)
             message = "there is no such page" if error.status_code == 404 else error.detail
             return error.status_code, message
-
-
-class BrowserSecurityMiddleware:
-    """ASGI middleware that adds the security headers, and refuses a write that another origin has sent."""
-
-    def __init__(self, app: ASGIApp) -> None:
-        self._app = app
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def send_with_headers(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                for name, value in SECURITY_HEADERS.items():
-                    headers.setdefault(name, value)
-            await send(message)
-
-        app = self._app
-        is_http = scope["type"] == "http"
-        if is_http and scope["method"] not in {"GET", "HEAD"} and not _is_same_origin(scope):
-            app = PlainTextResponse("This request did not come from a page of the console.", 403)
-        elif is_http and "multipart/" in Headers(scope=scope).get("content-type", "").lower():
-            # Its charset parameter could produce text that is not valid Unicode.
-            app = PlainTextResponse("The console accepts only URL-encoded forms.", 415)
-
-        await app(scope, receive, send_with_headers)
-
-
-def _is_same_origin(scope: Scope) -> bool:
-    """Check the headers that a web page cannot set. `SameSite` is not enough: other ports are the same site."""
-    headers = Headers(scope=scope)
-    if site := headers.get("sec-fetch-site"):
-        return site == "same-origin"
-
-    # Browsers send `Sec-Fetch-Site` only over HTTPS and to localhost.
-    return "origin" in headers and headers["origin"].partition("://")[2] == headers.get("host")

@@ -19,11 +19,11 @@ from dockyard.telemetry.logs import get_logger
 from dockyard_cli.api_client import find_platform
 from dockyard_cli.console.app import create_app
 from dockyard_cli.console.formatting import create_environment
-from dockyard_cli.console.identity_provider import IdentityProvider
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.monitor import Monitor
 from dockyard_cli.console.replicas import DeployedReplicas, LocalReplicas, ReplicaFinder
 from dockyard_cli.console.settings import ConsoleSettings
+from dockyard_cli.console.sign_in import create_openid_client
 from dockyard_cli.console.state import Console
 from dockyard_cli.credentials import tls_verify
 from dockyard_cli.local.platform import LocalPlatform
@@ -75,6 +75,7 @@ async def open_console(
         development = platform
         settings = settings.model_copy(update={"auth_development_key": platform.issuer.public_key})
     require_issuer(settings)
+    openid_client = create_openid_client(settings, clock)
 
     playground_name = system.load_plugin().playground if development else ""
     playground = resolve_name(playground_name) if playground_name else None
@@ -103,7 +104,7 @@ async def open_console(
                 jobs=jobs,
                 http=http,
                 verifier=verifier,
-                provider=IdentityProvider(settings.auth_issuer, clock),
+                openid_client=openid_client,
                 templates=create_environment(*extra_templates),
                 clock=clock,
                 faults=faults,

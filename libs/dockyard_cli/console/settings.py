@@ -8,7 +8,6 @@ from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, fie
 from pydantic_core import PydanticCustomError
 from pydantic_settings import SettingsConfigDict
 
-from dockyard.auth.tokens import ACCESS_TOKEN_TYPE
 from dockyard.network.urls import is_secure_url
 from dockyard.settings import AuthSettings, split_list
 from dockyard_cli.user_input import parse_base_url
@@ -89,14 +88,6 @@ class ConsoleSettings(AuthSettings):
         if client_id and not (issuer and is_secure_url(url)):
             raise PydanticCustomError(
                 "client_id", "requires AUTH_ISSUER, and the console's https address in URL"
-            )
-
-        is_audience = client_id in split_list(info.data.get("auth_audience", ""))
-        has_own_type = info.data.get("auth_token_types") == ACCESS_TOKEN_TYPE
-        if is_audience and info.data.get("auth_audience_claim") == "aud" and not has_own_type:
-            raise PydanticCustomError(
-                "client_id",
-                "is in AUTH_AUDIENCE, so its ID tokens would be accepted; give the API its own audience",
             )
 
         return client_id

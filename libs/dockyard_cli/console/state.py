@@ -16,13 +16,14 @@ import jinja2
 from fastapi import APIRouter, Depends, Request
 from fastapi.responses import HTMLResponse, RedirectResponse
 
+from dockyard.auth.browser_session import BrowserSession, redirect_within
 from dockyard.auth.identity import OPERATOR, OPERATOR_READ, Caller
+from dockyard.auth.openid_client import OpenIdClient
 from dockyard.auth.tokens import TokenVerifier
 from dockyard.clock import Clock
 from dockyard.errors import UnauthenticatedError, UnavailableError
 from dockyard_cli.console.admin_client import AdminClient
 from dockyard_cli.console.graph import lay_out
-from dockyard_cli.console.identity_provider import IdentityProvider
 from dockyard_cli.console.jobs import Jobs
 from dockyard_cli.console.monitor import Monitor
 from dockyard_cli.console.replicas import ReplicaFinder
@@ -58,6 +59,7 @@ class Console:
         home: The value of `--home`.
         local: The local instance, or None in a deployment. Process control, logs and stored traces need it.
         development: The platform, if it accepts development tokens. The playground and the audit need it.
+        openid_client: The client at the identity provider, or None if users sign in with a token.
         faults: The fault that is being injected into each process.
         audit: The output of the last audit, or None.
         has_timers: True once a service has had a timer. Until then, the navigation omits that page.
@@ -75,7 +77,7 @@ class Console:
     jobs: Jobs
     http: httpx.AsyncClient
     verifier: TokenVerifier
-    provider: IdentityProvider
+    openid_client: OpenIdClient | None
     templates: jinja2.Environment
     clock: Clock
     faults: dict[str, str]
@@ -84,9 +86,10 @@ class Console:
     timers_checked_at: float = -math.inf
 
     @property
-    def session_cookie(self) -> str:
-        """The cookie's name. Browsers share cookies between ports, so each local instance needs its own."""
-        return f"dockyard_session_{urlsplit(self.settings.url).port or self.settings.port}"
+    def session(self) -> BrowserSession:
+        """The session's cookie. Browsers share cookies between ports, so each local instance needs its own name."""
+        port = urlsplit(self.settings.url).port or self.settings.port
+        return BrowserSession(f"dockyard_session_{port}", self.settings.url)
 
     @property
     def public_urls(self) -> Mapping[str, str]:
@@ -118,8 +121,7 @@ class Console:
 
     def redirect(self, link: str) -> RedirectResponse:
         """Redirect to a link from `url`. Anything else, such as another site's URL, leads to the overview."""
-        is_own = link.startswith(self.url("/")) and not link.startswith("//") and "\\" not in link
-        return RedirectResponse(link if is_own else self.url("/"), 303)
+        return redirect_within(self.settings.root_path, link)
 
     def render(
         self, request: Request, template: str, status: int = 200, **values: Any
@@ -197,7 +199,7 @@ RunningConsole = Annotated[Console, Depends(get_console)]
 
 async def require_session(request: Request, console: RunningConsole) -> SignedInRequest:
     """Verify the access token in the session cookie, as the services will do again for each of their APIs."""
-    token = request.cookies.get(console.session_cookie, "")
+    token = console.session.read_token(request)
     if not token:
         raise UnauthenticatedError("you are not signed in")
 

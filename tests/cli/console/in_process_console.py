@@ -34,7 +34,7 @@ async def open_browser(
                 transport=httpx.ASGITransport(create_app(console)),
                 base_url="http://localhost",
                 headers={"Sec-Fetch-Site": "same-origin"},
-                cookies={console.session_cookie: ISSUER.issue("olga", ["operator"])},
+                cookies={f"dockyard_session_{options.port}": ISSUER.issue("olga", ["operator"])},
             ) as http,
         ):
             yield http

@@ -15,6 +15,7 @@ from fastapi import Form, HTTPException
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import ValidationError
 
+from dockyard import StartupError
 from dockyard.admin.types import VersionList, VersionSummary
 from dockyard.auth.routes import READING_OPERATORS
 from dockyard.clock import SystemClock
@@ -253,15 +254,19 @@ async def test_a_user_signs_in_with_a_token_that_has_no_type_and_no_audience(
             assert (await http.get("/console/repair")).status_code == 200
 
 
-def test_the_consoles_id_tokens_cannot_pass_as_access_tokens() -> None:
-    with pytest.raises(ValidationError, match="ID tokens"):
-        ConsoleSettings(
-            url=ORIGIN,
-            auth_issuer=ORIGIN,
-            auth_token_types="JWT",
-            auth_audience="a,b",
-            client_id="b",
-        )
+async def test_the_consoles_id_tokens_cannot_pass_as_access_tokens(tmp_path: Path) -> None:
+    settings = ConsoleSettings(
+        url=ORIGIN,
+        admin_urls={"order": ["http://127.0.0.1:1"]},
+        auth_issuer=ORIGIN,
+        auth_token_types="JWT",
+        auth_audience="a,b",
+        client_id="b",
+    )
+
+    with pytest.raises(StartupError, match="ID tokens"):
+        async with open_console(SHOP, tmp_path, settings, Jobs(asyncio.TaskGroup())):
+            pass
 
 
 async def test_a_sign_in_is_not_traced(visitor: Visitor, spans: InMemorySpanExporter) -> None:

@@ -28,7 +28,9 @@ async def test_an_order_with_3d_secure_links_to_its_confirmation_page(shop: Plat
             transport=httpx.ASGITransport(create_app(console)), base_url="http://localhost"
         ) as http,
     ):
-        http.cookies[console.session_cookie] = shop.platform.issuer.issue("olga", ["operator"])
+        http.cookies[f"dockyard_session_{console.settings.port}"] = shop.platform.issuer.issue(
+            "olga", ["operator"]
+        )
         assert '<option value="tok_3ds">' in (await http.get("/playground")).text
         placed = await http.post(
             "/playground/orders", data=ORDER, headers={"Sec-Fetch-Site": "same-origin"}

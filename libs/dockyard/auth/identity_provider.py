@@ -1,4 +1,4 @@
-"""The console's calls to its identity provider. Anyone can cause them, so their rate is limited."""
+"""A web application's calls to its identity provider: the discovery of its endpoints, and the exchange of a code."""
 
 import asyncio
 import math
@@ -11,15 +11,12 @@ from dockyard.auth.issuer_keys import DISCOVERY_PATH, REFRESH_INTERVAL_SECONDS, 
 from dockyard.clock import Clock
 from dockyard.errors import UnavailableError
 from dockyard.network.urls import is_secure_url, proxy_for
-from dockyard.resilience.gcra import RateLimitPolicy
-from dockyard.resilience.rate_limiter import LocalRateLimiter
 from dockyard.telemetry.logs import get_logger
 
 TIMEOUT_SECONDS = 10.0
 RETRY_INTERVAL_SECONDS = 5.0
-# For all visitors of a replica together, because only the provider can tell a forged code from a real one.
-EXCHANGE_LIMIT = RateLimitPolicy.parse("10/10s")
-ENDPOINT_NAMES = ("authorization_endpoint", "token_endpoint")
+REQUIRED_ENDPOINTS = ("authorization_endpoint", "token_endpoint")
+OPTIONAL_ENDPOINTS = ("end_session_endpoint",)
 
 log = get_logger(__name__)
 
@@ -30,32 +27,27 @@ class IdentityProvider:
     def __init__(self, issuer: str, clock: Clock) -> None:
         self._issuer = issuer
         self._clock = clock
-        self._limiter = LocalRateLimiter(clock)
         self._refreshing = asyncio.Lock()
         self._refresh_at = -math.inf
         self._endpoints: Mapping[str, str] = {}
         self._problem = f"the identity provider at {issuer} has not responded yet"
 
     async def find_endpoint(self, name: str) -> str:
-        """Return the URL for one of `ENDPOINT_NAMES`. Raises `UnavailableError` if it has never been fetched."""
+        """Return an endpoint's URL, or "" for a missing optional one. Raises `UnavailableError` if none is known."""
         async with self._refreshing:
             if self._clock.monotonic() >= self._refresh_at:
                 await self._refresh()
 
         if not self._endpoints:
             raise UnavailableError(self._problem)
-        return self._endpoints[name]
+        return self._endpoints.get(name, "")
 
     async def exchange_code(self, form: Mapping[str, str]) -> str:
         """Send a token request (RFC 6749 §4.1.3), and return the access token.
 
         Raises:
-            RateLimitedError: If the request exceeds `EXCHANGE_LIMIT`. The provider has not seen the code.
             UnavailableError: If the provider is unavailable or refuses the code.
         """
-        decision = await self._limiter.acquire(EXCHANGE_LIMIT, "")
-        decision.raise_if_denied()
-
         endpoint = await self.find_endpoint("token_endpoint")
         tokens = await _call("POST", endpoint, data=form)
         return str(tokens.get("access_token"))
@@ -75,7 +67,7 @@ class IdentityProvider:
 
     async def _discover(self) -> Mapping[str, str]:
         document = await _call("GET", self._issuer.rstrip("/") + DISCOVERY_PATH)
-        endpoints = {name: str(document.get(name)) for name in ENDPOINT_NAMES}
+        endpoints = {name: str(document.get(name)) for name in REQUIRED_ENDPOINTS}
 
         is_same_issuer = document.get("issuer") in issuer_spellings(self._issuer)
         if not is_same_issuer or not all(map(is_secure_url, endpoints.values())):
@@ -83,11 +75,12 @@ class IdentityProvider:
                 f"the discovery document of {self._issuer} names another issuer, or has no https endpoints"
             )
 
-        return endpoints
+        optional = {name: str(document.get(name)) for name in OPTIONAL_ENDPOINTS}
+        return endpoints | {name: url for name, url in optional.items() if is_secure_url(url)}
 
 
 async def _call(method: str, url: str, **request: Any) -> dict[str, Any]:
-    # A client of its own, because the one for the admin APIs may trust only the system's private CA.
+    # A client of its own, because the application's other clients may trust only the system's private CA.
     transport = httpx.AsyncHTTPTransport(proxy=proxy_for(url))
     client = httpx.AsyncClient(transport=transport, trust_env=False, timeout=TIMEOUT_SECONDS)
 
