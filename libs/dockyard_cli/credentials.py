@@ -5,6 +5,7 @@ from the directory in DOCKYARD_TLS_DIRECTORY. See docs/operate/deployment.md.
 """
 
 import getpass
+import json
 import os
 import re
 import secrets
@@ -22,6 +23,8 @@ from dockyard_cli.user_input import parse_path, parse_token
 lazy from dockyard.auth import DevelopmentIssuer
 lazy from dockyard.network.certificates import CertificateStore, get_certificate_store
 
+# As long as the development key, which does not expire.
+SAMPLE_TOKEN_LIFETIME_SECONDS = 100 * 365 * 86_400
 TOKEN_ENV = "DOCKYARD_TOKEN"
 # The syntax of a bearer token (RFC 6750 §2.1).
 TOKEN_PATTERN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
@@ -164,6 +167,15 @@ def _empty_trust_context() -> ssl.SSLContext:
 def with_admin_scheme(url: str) -> str:
     """Return an admin API URL with its scheme changed to https if TLS certificates are configured."""
     return url.replace("http://", "https://", 1) if os.environ.get(TLS_DIRECTORY_ENV) else url
+
+
+def sign_sample_tokens(issuer: DevelopmentIssuer, users: Mapping[str, Sequence[str]]) -> str:
+    """Return a service's setting `sample_tokens`: a JSON object with a token for each user and their scopes."""
+    tokens = {
+        user: issuer.issue(user, scopes, lifetime_seconds=SAMPLE_TOKEN_LIFETIME_SECONDS)
+        for user, scopes in users.items()
+    }
+    return json.dumps(tokens)
 
 
 def complete_peer_secrets(

@@ -23,7 +23,7 @@ from dockyard.errors import InvalidRequestError
 from dockyard.network.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from dockyard.network.urls import MALFORMED_URL_MESSAGE, is_parseable_url
 from dockyard.validation import remove_padding
-from dockyard_cli.credentials import complete_peer_secrets, load_issuer
+from dockyard_cli.credentials import complete_peer_secrets, load_issuer, sign_sample_tokens
 from dockyard_cli.dev_ca import create_ca, extract_ca_certificate, is_from_ca, issue_certificate
 from dockyard_cli.errors import HostEnvironmentError, translate_write_errors
 from dockyard_cli.local.database_provisioning import (
@@ -59,6 +59,7 @@ REDIS_USERS_HEADING = (
 REDIS_USERS_END = "# The end of the services' users.\n"
 # The public key. The private key is only in the target file.
 DEVELOPMENT_KEY_FILE = "auth_development_key"
+SAMPLE_TOKENS_FILE = "sample_tokens"
 # The certificate and private key of the CA that signs all other certificates.
 CA_KEY_PAIR_FILE = "authority.pem"
 # The PostgreSQL admin URL. It is stored next to the password file and contains the same password.
@@ -119,6 +120,7 @@ class SecretsDirectory:
         """Create the key pair for development tokens unless it exists, and return the files written.
 
         Call `generate` first. The private key goes into the CLI's target file, and each service gets the public key.
+        A service with sample users also gets their tokens.
         """
         with self._lock():
             created = []
@@ -142,6 +144,13 @@ class SecretsDirectory:
             if not target.development_key:
                 target = replace(target, development_key=issuer.private_key)
                 created.append(_write_target(target_path, target))
+
+            for name, users in self._system.load_plugin().sample_users.items():
+                tokens_path = self._directory / name / SAMPLE_TOKENS_FILE
+                # Without the public key, existing tokens may belong to an earlier key.
+                if name in paths and not (tokens_path.exists() and paths[name].exists()):
+                    tokens = sign_sample_tokens(issuer, users)
+                    created.append(_write_atomically(tokens_path, tokens))
 
             missing = [path for path in paths.values() if not path.exists()]
             return created + [_write_atomically(path, issuer.public_key) for path in missing]

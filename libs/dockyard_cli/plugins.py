@@ -44,6 +44,8 @@ class Plugin:
         secrets: Names functions that each generate values that belong together, such as a key pair, in the form
             `{service: {setting: value}}`. `dockyard up` and `dockyard secrets create` store the first result and pass
             each value only to its service.
+        sample_users: By service, the users that it may act as in development, each with their scopes. Wherever the
+            service gets the public development key, it also gets the setting `sample_tokens`, with a token for each.
         playground: Names a `Playground`, the system's own page of the web console.
         format_object: Names a function that receives each JSON object in a stored event, and returns what to show for
             it: the object itself, or a text such as "49.99 EUR".
@@ -64,6 +66,7 @@ class Plugin:
     format_object: str = ""
     participant_guide: str = ""
     generators: Sequence[str] = ()
+    sample_users: Mapping[str, Mapping[str, Sequence[str]]] = field(default_factory=dict)
 
     def to_display(self, value: Any) -> Any:
         """Return a JSON value with `format_object` applied to each object in it."""

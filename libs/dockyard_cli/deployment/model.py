@@ -15,6 +15,7 @@ from dockyard_cli.deployment_secrets import (
     PEER_SECRETS_FILE,
     POSTGRES,
     REDIS,
+    SAMPLE_TOKENS_FILE,
     TARGET_FILE,
     TOOLS,
     owner_directory,
@@ -64,6 +65,7 @@ class DeployedService:
         http_peers: The services whose REST port it calls.
         http_callers: The services that call its REST port.
         secrets: Its secret settings, which are also the names of their files. The development key is not included.
+        has_sample_users: True if the plugin names users that it may act as in development.
     """
 
     spec: ServiceSpec
@@ -74,6 +76,7 @@ class DeployedService:
     http_peers: Sequence[ServiceSpec]
     http_callers: Sequence[ServiceSpec]
     secrets: Sequence[str]
+    has_sample_users: bool
 
     @property
     def name(self) -> str:
@@ -101,6 +104,11 @@ class DeployedService:
     def has_issuer(self) -> bool:
         """True if `dockyard.toml` names the service's identity provider. It then refuses a development key."""
         return bool(self.setting("auth_issuer"))
+
+    @property
+    def sample_secrets(self) -> Sequence[str]:
+        """Its further secret settings in development, beside the development key."""
+        return [SAMPLE_TOKENS_FILE] if self.has_sample_users and not self.has_issuer else []
 
     @property
     def root_path(self) -> str:
@@ -191,7 +199,8 @@ class Deployment:
         specs = sorted(system.services.values(), key=lambda spec: spec.http_port)
         _check_deployable(system)
 
-        secrets = system.load_plugin().generate_secrets()
+        plugin = system.load_plugin()
+        secrets = plugin.generate_secrets()
         called = {spec.name: {*system.grpc_peers(spec.name), *spec.follows} for spec in specs}
         services = [
             DeployedService(
@@ -206,6 +215,7 @@ class Deployment:
                     *_built_in_secrets(spec),
                     *(name for group in secrets for name in group.get(spec.name, ())),
                 ],
+                has_sample_users=spec.name in plugin.sample_users,
             )
             for spec in specs
         ]
@@ -262,7 +272,7 @@ class Deployment:
             peer.name: f"http://{peer.host_name}-http:{peer.http_port}"
             for peer in service.http_peers
         }
-        secrets = [*service.secrets]
+        secrets = [*service.secrets, *service.sample_secrets]
         if not service.has_issuer:
             secrets.append(DEVELOPMENT_KEY_FILE)
         environ = service.environ(hosts, urls, secrets)
@@ -299,7 +309,7 @@ class Deployment:
 
         Args:
             service: The service.
-            production: Whether it calls the real systems instead of their simulators.
+            production: Whether it calls the real systems instead of their simulators, and has no sample users.
             hosts: Its names outside the namespace. By default, those in the cluster and its public ones.
         """
         if hosts is None:
@@ -324,13 +334,15 @@ class Deployment:
 
         shutdown = service.spec.to_environ(SHUTDOWN_SETTINGS)
         all_hosts = [service.host, f"{service.host}-admin", *hosts]
-        environ = service.environ(all_hosts, urls, service.secrets)
+        secrets = service.secrets if production else [*service.secrets, *service.sample_secrets]
+        environ = service.environ(all_hosts, urls, secrets)
         return environ | {name: value for name, value in shutdown.items() if name not in environ}
 
     def development_secrets(self) -> Iterator[tuple[str, str, Sequence[str]]]:
         """Yield the directory, host name and files of each owner of secrets in a development deployment."""
         for service in self.services:
-            yield service.name, service.host, (*service.secrets, DEVELOPMENT_KEY_FILE)
+            files = (*service.secrets, DEVELOPMENT_KEY_FILE, *service.sample_secrets)
+            yield service.name, service.host, files
             yield owner_directory(service.name), f"{service.host}-owner", (OWNER_URL_FILE,)
         yield POSTGRES, POSTGRES, ("password", ADMIN_URL_FILE)
         yield REDIS, REDIS, ("redis.conf",)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from dockyard.errors import StartupError, UnavailableError
 from dockyard.network.urls import is_parseable_url
 from dockyard.settings import DATABASE_URL_PATTERN
-from dockyard_cli.credentials import complete_peer_secrets, load_issuer
+from dockyard_cli.credentials import complete_peer_secrets, load_issuer, sign_sample_tokens
 from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.options import POSTGRES_URL_ENV, PlatformOptions
 from dockyard_cli.local.platform_home import PlatformHomeDirectory
@@ -23,7 +23,7 @@ lazy from dockyard.messaging.redis_streams import RedisStreamsBroker
 def with_secrets(
     persistent: PersistentPortsAndSecrets, names: Sequence[str], plugin: Plugin
 ) -> PersistentPortsAndSecrets:
-    """Return the platform's saved secrets, generating any missing database password or secret of the plugin."""
+    """Return the platform's saved secrets, with any missing password or secret of the plugin, and new sample tokens."""
     new_role_passwords = {name: secrets.token_urlsafe(24) for name in names}
     new_owner_passwords = {name: secrets.token_urlsafe(24) for name in names}
 
@@ -32,11 +32,17 @@ def with_secrets(
         for service, values in generated.items():
             settings[service] = {**values, **settings.get(service, {})}
 
+    issuer = load_issuer(persistent.development_key)
+    sample_tokens = {
+        service: sign_sample_tokens(issuer, users) for service, users in plugin.sample_users.items()
+    }
+
     return replace(
         persistent,
         role_passwords=new_role_passwords | persistent.role_passwords,
         owner_passwords=new_owner_passwords | persistent.owner_passwords,
         secret_settings=settings,
+        sample_tokens=sample_tokens,
     )
 
 

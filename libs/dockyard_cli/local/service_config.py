@@ -9,7 +9,7 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.local.ports import try_claim
 from dockyard_cli.local.redis_users import get_user
 from dockyard_cli.local.state import PersistentPortsAndSecrets, RecordedPlatformState
-from dockyard_cli.system import ServiceSpec, System
+from dockyard_cli.system import HOST, ServiceSpec, System
 
 MAX_PORT_OFFSET = 50_000
 # Keeps the ports below the ephemeral port range of Linux, which starts at 32768.
@@ -112,6 +112,7 @@ def service_environ(
         "callers": [*system.callers(service.name), *persistent.extra_callers],
         "peer_secrets": persistent.peer_secrets.get(service.name),
         "auth_development_key": persistent.development_public_key,
+        "sample_tokens": persistent.sample_tokens.get(service.name),
     }
     settings |= {setting: value for setting, value in access.items() if value}
 
@@ -126,7 +127,7 @@ def process_environ(
 ) -> dict[str, str]:
     """Return the managed environment variables of a process of a started instance, its import path, and `overrides`.
 
-    A service that is connected to an identity provider does not get the development key.
+    A service that is connected to an identity provider gets neither the development key nor sample tokens.
     """
     assert state.system is not None
     service = state.system.services[service_name(name)]
@@ -140,6 +141,9 @@ def process_environ(
     )
     if has_issuer(service, overrides):
         managed.pop(f"{service.env_prefix}AUTH_DEVELOPMENT_KEY", None)
+        managed.pop(f"{service.env_prefix}SAMPLE_TOKENS", None)
+    if port := state.persistent.console_port:
+        managed["DOCKYARD_CONSOLE_URL"] = f"http://{HOST}:{port}"
 
     sources = (*state.system.sources, os.environ.get("PYTHONPATH"))
     import_path = os.pathsep.join(filter(None, sources))

@@ -60,6 +60,8 @@ class PersistentPortsAndSecrets:
     # The key pair of the development tokens, in PEM format. The services get only the public key.
     development_key: str = field(default="", repr=False)
     development_public_key: str = field(default="", repr=False)
+    # The setting `sample_tokens`, by service.
+    sample_tokens: dict[str, str] = field(default_factory=dict, repr=False)
 
     def at_offset(self, offset: int) -> PersistentPortsAndSecrets:
         """Return the platform's saved ports and secrets, adjusted to the offset that is added to all its ports.

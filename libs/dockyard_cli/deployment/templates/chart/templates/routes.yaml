@@ -1,6 +1,8 @@
 {{- /* Every route leads to the Service with the service's own name, which has only the public ports. */}}
 {{- range $name, $service := .Values.services }}
-{{- if not $service.simulator }}
+{{- /* In development, every visitor of a service with sample users can act as them, so it gets no route. */}}
+{{- $hasSampleUsers := and $.Values.development.enabled (hasKey $service.developmentEnv (print $service.envPrefix "SAMPLE_TOKENS_FILE")) }}
+{{- if not (or $service.simulator $hasSampleUsers) }}
 {{- if and $.Values.gateway.enabled $service.hosts }}
 ---
 apiVersion: gateway.networking.k8s.io/v1
