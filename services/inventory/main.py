@@ -1,15 +1,12 @@
 """The entry point of the inventory service: products, their prices and their stock."""
 
-import inventory.choreography
+import inventory.parts
 import inventory.tuning  # noqa: F401  (imported to register)
 from inventory import api
 from inventory.grpc import InventoryServicer
 from inventory.service import service
 from shop.inventory.v1.inventory_pb2_grpc import add_InventoryServiceServicer_to_server
-from shop.topics import CATALOGUE, HAS_KAFKA
-
-if HAS_KAFKA:
-    from inventory import kafka  # noqa: F401  (imported to register)
+from shop.topics import CATALOGUE
 
 __all__ = ["service"]
 

@@ -53,8 +53,8 @@ class PricedLine(msgspec.Struct, frozen=True):
 class OrderPlaced(msgspec.Struct, frozen=True):
     """The first stored event of an order. The events in this file are the order's history, and not messages.
 
-    Two messages have the same name: `events_pb2.OrderPlaced` announces the order on the topic `orders`, and
-    `shop.choreography.OrderPlaced` starts a choreographed checkout.
+    Messages have the same name: `events_pb2.OrderPlaced` announces the order on the topic `orders`, and a
+    choreographed checkout starts with its own `OrderPlaced`.
     """
 
     order_id: str

@@ -8,10 +8,6 @@ from order.write import metrics, publishing, tuning  # noqa: F401  (imported to 
 from shop.order.v1.erasure_pb2_grpc import add_ErasureServiceServicer_to_server
 from shop.order.v1.order_pb2_grpc import add_OrderServiceServicer_to_server
 from shop.order.v1.products_pb2_grpc import add_ProductServiceServicer_to_server
-from shop.topics import HAS_KAFKA
-
-if HAS_KAFKA:
-    from order.write import kafka  # noqa: F401  (imported to register)
 
 __all__ = ["service"]
 

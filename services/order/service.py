@@ -97,8 +97,8 @@ class OrderSettings(ServiceSettings):
         default=None,
         min_length=1,
         description="The modes that new orders may use, separated by commas. Stored orders keep their mode. If unset,"
-        " only `orchestrated` is allowed. With `AUTH_DEVELOPMENT_KEY`, the default also includes"
-        " `choreographed`, `tcc` and `twophase`.",
+        " only `orchestrated` is allowed. With `AUTH_DEVELOPMENT_KEY`, the default is every mode"
+        " but `naive`.",
     )
 
     @property

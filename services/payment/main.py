@@ -1,6 +1,6 @@
 """The entry point of the payment service: charges, refunds and their ledger."""
 
-import payment.choreography
+import payment.parts
 import payment.tuning  # noqa: F401  (imported to register)
 from payment import bookkeeping, three_d_secure, webhooks  # noqa: F401  (imported to register)
 from payment.api import router

@@ -1,6 +1,6 @@
 """The entry point of the shipping service: carriers, their capacity and shipments."""
 
-import shipping.choreography
+import shipping.parts
 import shipping.tuning  # noqa: F401  (imported to register)
 from shipping.api import router
 from shipping.grpc import ShippingServicer

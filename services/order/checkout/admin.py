@@ -1,12 +1,18 @@
 """The order service's additions to the admin API: each order's events, and orders whose saga has been purged."""
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 
 from sqlalchemy import select
 
 from dockyard import NotFoundError, format_error
 from dockyard.admin import DistributedTransactionQuery, DistributedTransactionSummary, Timeline
-from order.checkout.timeline import build_timeline, has_confirmation, may_read_cancel_reason
+from order.checkout.timeline import (
+    build_timeline,
+    has_confirmation,
+    mark_published,
+    may_read_cancel_reason,
+)
 from order.domain import CANCEL_REQUESTED, Order, OrderStatus
 from order.models import OrderRow
 from order.service import orders, service
@@ -46,7 +52,12 @@ class OrderTransactions:
     async def describe(self, order: Order, *, has_record: bool) -> Timeline:
         """Return the order service's own part of an order's timeline."""
         events = await orders.history(order.id)
-        return build_timeline(order, events, service.context.clock.now(), is_purged=not has_record)
+        now = service.context.clock.now()
+        timeline = build_timeline(order, events, now, is_purged=not has_record)
+
+        if has_record and order.coordination == "choreographed":
+            return replace(timeline, entries=tuple(mark_published(timeline.entries)))
+        return timeline
 
 
 def summarise_decided(

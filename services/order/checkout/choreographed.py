@@ -1,18 +1,22 @@
 """The order service's part in the choreographed checkout: it follows the events, and decides the order.
 
-It calls no participant. `modes.start_checkout` publishes the first event, and each participant's `choreography.py` has
-its reactions. See docs/patterns/choreography.md.
+It calls no participant. `ChoreographedMode.start` publishes the first event, and each participant's `choreography.py`
+has its reactions. See docs/patterns/choreography.md.
 """
 
 from datetime import datetime
 from typing import Any
 
-from dockyard import ConflictError, RejectedError, Transaction, UnavailableError
+from sqlalchemy import ColumnElement, SQLColumnExpression
+
+from dockyard import ConflictError, Coordinator, RejectedError, Transaction, UnavailableError
 from dockyard.http import document_error
 from dockyard.saga import Failure
-from order.domain import Order
+from order.checkout.uncoordinated import UncoordinatedMode
+from order.domain import CANCEL_REQUESTED, Order
 from order.service import orders, service
-from shop.choreography import CHOREOGRAPHED_CHECKOUT, PaymentPending, ShipmentBooked
+from shop.checkout import Checkout
+from shop.choreography import CHOREOGRAPHED_CHECKOUT, OrderPlaced, PaymentPending, ShipmentBooked
 from shop.coordination_modes import CoordinationMode
 
 # The first of these fields that an event has becomes the detail of its log entry.
@@ -78,3 +82,20 @@ async def ask_customer(tx: Transaction, event: PaymentPending) -> datetime:
 
 # For speed, one query loads the orders of the events that share a transaction.
 checkouts.prefetch(orders.prefetch)
+
+
+class ChoreographedMode(UncoordinatedMode):
+    actions = tuple(step.action for step in CHOREOGRAPHED_CHECKOUT.steps)
+    topics = (CHOREOGRAPHED_CHECKOUT.topic,)
+
+    def start(self, tx: Transaction, order_id: str, checkout: Checkout, sagas: Coordinator) -> None:
+        checkouts.start(tx, order_id, OrderPlaced(checkout))
+
+    async def abort(self, tx: Transaction, order_id: str, reason: str) -> None:
+        await checkouts.abort(tx, order_id, CANCEL_REQUESTED, reason)
+
+    async def lock(self, tx: Transaction, order_id: str) -> None:
+        await checkouts.lock(tx, order_id)
+
+    def select_parked_reason(self, order_id: SQLColumnExpression[str]) -> ColumnElement[Any]:
+        return checkouts.parked_reason(order_id)

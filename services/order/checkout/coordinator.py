@@ -1,24 +1,13 @@
 """The coordinator, which runs all sagas of the order service."""
 
-from dockyard import Saga, SagaRun, Transaction
-from order.cart_erasure import subscribe_to_erased_carts  # Also adds its steps to ERASURE.
+from dockyard import SagaRun, Transaction
 from order.checkout import tuning
 from order.checkout.cancellation import CANCELLATION
 from order.checkout.orchestrated import CHECKOUT
-from order.checkout.tcc import CHECKOUT_TCC
-from order.checkout.two_phase import CHECKOUT_TWO_PHASE
-from order.checkout.uncoordinated_admin import UncoordinatedTransactions
+from order.checkout.parts import CHECKOUT_SAGAS, SIGNAL_SUBSCRIBERS, TRANSACTIONS
 from order.erasure_saga import ERASURE, ErasureInput, record_progress
 from order.service import service
-from shop.checkout import Checkout
-from shop.coordination_modes import CoordinationMode
 
-# The coordination modes that run as sagas.
-CHECKOUT_SAGAS: dict[str, Saga[Checkout]] = {
-    CoordinationMode.ORCHESTRATED.value: CHECKOUT,
-    CoordinationMode.TCC.value: CHECKOUT_TCC,
-    CoordinationMode.TWO_PHASE.value: CHECKOUT_TWO_PHASE,
-}
 CHECKOUT.prefetch(tuning.load_orders)
 
 
@@ -30,9 +19,7 @@ async def finish_erasure(tx: Transaction, run: SagaRun[ErasureInput]) -> None:
 
 
 sagas = service.coordinator(
-    *CHECKOUT_SAGAS.values(),
-    CANCELLATION,
-    ERASURE,
-    transactions=UncoordinatedTransactions(),
+    *CHECKOUT_SAGAS.values(), CANCELLATION, ERASURE, transactions=TRANSACTIONS
 )
-subscribe_to_erased_carts(sagas)
+for subscribe in SIGNAL_SUBSCRIBERS:
+    subscribe(sagas)

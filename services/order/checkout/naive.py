@@ -16,11 +16,11 @@ from functools import partial
 from opentelemetry.context import attach
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from dockyard import ConflictError, RejectedError, ServiceContext, Transaction
+from dockyard import ConflictError, Coordinator, RejectedError, ServiceContext, Transaction
 from dockyard.http import document_error
-from order.checkout.coordinator import sagas
+from order.checkout.naive_admin import ABANDONED_AFTER, NAIVE
 from order.checkout.orchestrated import CHECKOUT
-from order.checkout.uncoordinated_admin import ABANDONED_AFTER, NAIVE
+from order.checkout.uncoordinated import UncoordinatedMode
 from order.domain import Order
 from order.service import orders, service
 from shop.checkout import Checkout
@@ -28,7 +28,6 @@ from shop.payment.v1.payment_pb2 import ChargeCard
 
 log = logging.getLogger(__name__)
 
-ACTIONS = CHECKOUT.actions
 # The queue holds this many times the number of checkouts that may run at once.
 QUEUE_SIZE_FACTOR = 4
 
@@ -44,6 +43,8 @@ class NaiveCheckout:
     order_id: str
     input: Checkout
     traceparent: str
+    # Only for its connections to the participants.
+    sagas: Coordinator
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,21 +53,22 @@ class Outcome:
     rejection: RejectedError | None = None
 
 
-def start_checkout(tx: Transaction, order_id: str, checkout: Checkout) -> None:
-    """Queue an order's checkout in memory once `tx` commits. If the queue is full, the order stays pending."""
-    queued = NaiveCheckout(order_id, checkout, tx.traceparent)
-    tx.after_commit(lambda: queue().add(queued))
+class NaiveMode(UncoordinatedMode):
+    actions = CHECKOUT.actions
 
+    def start(self, tx: Transaction, order_id: str, checkout: Checkout, sagas: Coordinator) -> None:
+        """Queue an order's checkout in memory once `tx` commits. If the queue is full, the order stays pending."""
+        queued = NaiveCheckout(order_id, checkout, tx.traceparent, sagas)
+        tx.after_commit(lambda: queue().add(queued))
 
-def refuse_if_abandoned(order: Order, now: datetime) -> None:
-    """Raise `ConflictError` for a pending order whose naive checkout has stopped, because nothing would cancel it."""
-    if order.coordination != NAIVE or order.is_decided:
-        return
+    async def abort(self, tx: Transaction, order_id: str, reason: str) -> None:
+        """Do nothing, because this mode has no compensation."""
 
-    if now - order.updated_at > ABANDONED_AFTER:
-        raise ConflictError(
-            "this naive checkout was abandoned and cannot be cancelled", code="abandoned"
-        )
+    def check_cancellable(self, order: Order, now: datetime) -> None:
+        if not order.is_decided and now - order.updated_at > ABANDONED_AFTER:
+            raise ConflictError(
+                "this naive checkout was abandoned and cannot be cancelled", code="abandoned"
+            )
 
 
 class CheckoutQueue:
@@ -98,7 +100,7 @@ class CheckoutQueue:
         attach(TraceContextTextMapPropagator().extract(carrier))
 
         async with self._slots:
-            await _call_participants(checkout.order_id, checkout.input)
+            await _call_participants(checkout.sagas, checkout.order_id, checkout.input)
 
     def _finish(self, checkout: NaiveCheckout, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
@@ -112,7 +114,7 @@ class CheckoutQueue:
 queue = service.resource(CheckoutQueue)
 
 
-async def _call_participants(order_id: str, checkout: Checkout) -> None:
+async def _call_participants(sagas: Coordinator, order_id: str, checkout: Checkout) -> None:
     try:
         for action, request in CHECKOUT.build_requests(order_id, checkout):
             if isinstance(request, ChargeCard):

@@ -3,7 +3,8 @@
 The framework adds the saga logs and the participants' audit trails.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 
 from dockyard import RecordedEvent, format_error
@@ -11,6 +12,8 @@ from dockyard.admin import Timeline, TimelineEntry, TimelineEntryKind
 from dockyard.auth import current_caller
 from order import domain
 from order.domain import Order
+
+DECIDING_EVENTS = ("OrderConfirmed", "OrderRejected", "OrderCancelled")
 
 
 def build_timeline(
@@ -36,6 +39,29 @@ def build_timeline(
         waits_since=None if order.is_decided else order.updated_at,
         entries=tuple(entries),
     )
+
+
+def mark_published(entries: Sequence[TimelineEntry]) -> Iterator[TimelineEntry]:
+    """Show the events of a choreographed order as the messages that the order service has published for them."""
+    is_running = True
+    for entry in entries:
+        if entry.description in DECIDING_EVENTS:
+            is_running = False
+
+        if not is_running or entry.description == "PaymentConfirmationRequested":
+            yield entry
+        elif entry.description == "CancelRequested":
+            yield entry
+            yield replace(
+                entry,
+                description="published CheckoutAborted",
+                detail="",
+                kind=TimelineEntryKind.MESSAGE,
+            )
+        else:
+            yield replace(
+                entry, description=f"published {entry.description}", kind=TimelineEntryKind.MESSAGE
+            )
 
 
 def has_confirmation(events: Sequence[RecordedEvent]) -> bool:

@@ -14,8 +14,8 @@ orders again as soon as it has caught up.
 
 from collections.abc import Awaitable, Callable
 
-from order.checkout.coordinator import CHECKOUT_SAGAS
 from order.checkout.modes import CHECKOUT_TOPICS
+from order.checkout.parts import CHECKOUT_SAGAS
 from order.service import service
 from shop.topics import ORDERS
 

@@ -6,7 +6,7 @@ import pytest
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
-from order.checkout.coordinator import CHECKOUT_SAGAS
+from order.checkout.parts import CHECKOUT_SAGAS
 from shop.service_names import PARTICIPANTS
 from shop_cli.audit.report import audit_databases
 from tests.support.platform_client import PlatformClient, fresh_key, open_shop

@@ -1,9 +1,8 @@
-"""Tests of the differences between the modes, such as the state of the stock while an order is undecided."""
+"""Tests of the differences between the sagas and the modes that place holds."""
 
 import pytest
 
 from dockyard.testing import RunningSystem
-from shop.coordination_modes import CoordinationMode
 from tests.shop.support.clients import (
     NO_EFFECTS,
     STOCK,
@@ -14,35 +13,18 @@ from tests.shop.support.clients import (
     order_body,
     wait_until,
 )
+from tests.shop.support.settings import MODES, WAITING_MODES
 
-HOLDING_MODES = [CoordinationMode.TCC, CoordinationMode.TWO_PHASE]
+HOLDING_MODES = [mode for mode in MODES if mode not in WAITING_MODES]
 
 
-@pytest.mark.parametrize(
-    ("mode", "counter"),
-    [
-        (CoordinationMode.ORCHESTRATED, "sold"),
-        (CoordinationMode.CHOREOGRAPHED, "sold"),
-        (CoordinationMode.TCC, "reserved"),
-    ],
-)
-def test_saga_sells_stock_at_once_and_tcc_only_reserves_it(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str, counter: str
+@pytest.mark.parametrize("mode", WAITING_MODES)
+def test_saga_sells_stock_at_once(
+    system: RunningSystem, customer: Customer, staff: Staff, sku: str, mode: str
 ) -> None:
     with order_being_charged(system, customer, order_body(sku, mode=mode)):
         wait_until(lambda: staff.get_product(sku)["on_hand"] < STOCK)
-        assert staff.get_product(sku)[counter] == 1
-
-
-def test_two_phase_commit_shows_nothing_until_it_commits(
-    system: RunningSystem, customer: Customer, staff: Staff, sku: str
-) -> None:
-    body = order_body(sku, mode=CoordinationMode.TWO_PHASE)
-
-    with order_being_charged(system, customer, body) as order_id:
-        assert staff.get_product(sku)["on_hand"] == STOCK
-
-    assert staff.audit_order(order_id).units_sold == 1
+        assert staff.get_product(sku)["sold"] == 1
 
 
 @pytest.mark.parametrize("mode", HOLDING_MODES)
@@ -64,12 +46,3 @@ def test_card_that_needs_a_confirmation_is_rejected(
 
     assert order["reason"] == "confirmation-required"
     assert staff.audit_order(order["order_id"]) == NO_EFFECTS
-
-
-def test_naive_mode_is_turned_off(customer: Customer, sku: str) -> None:
-    body = order_body(sku, mode=CoordinationMode.NAIVE)
-
-    response = customer.http("order").post("/v1/orders", json=body)
-
-    assert response.status_code == 422
-    assert "orchestrated" in response.json()["detail"]

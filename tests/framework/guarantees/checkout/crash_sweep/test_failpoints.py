@@ -12,10 +12,11 @@ from typing import Any
 
 import pytest
 
+import order.checkout.coordinator  # noqa: F401  (it adds a hook to CHECKOUT, which must precede compilation)
 from dockyard.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
 from dockyard.saga.declaration.builder import compile_saga
 from dockyard.saga.log.writer import WAIT_WRITES, saga_failpoints
-from order.checkout.coordinator import CHECKOUT_SAGAS
+from order.checkout.parts import CHECKOUT_SAGAS
 from order.domain import ORCHESTRATED
 from shop.service_names import MESSAGING_SERVICES, PARTICIPANTS
 from tests.framework.guarantees.checkout.crash_sweep.three_d_secure_paths import WAIT_CRASHES

@@ -1,10 +1,10 @@
-"""The admin API's view of the checkouts that have no coordinator: the choreographed and the naive ones.
+"""The admin API's view of the naive checkouts.
 
 A naive checkout has no record at all, so it counts as running while its calls could still be in flight, and then as
 parked. An operator can inspect it, but cannot repair it.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Literal
@@ -15,8 +15,6 @@ from dockyard.admin import (
     DistributedTransactionQuery,
     DistributedTransactionSummary,
     Timeline,
-    TimelineEntry,
-    TimelineEntryKind,
 )
 from order.checkout.admin import OrderTransactions, summarise_decided
 from order.checkout.timeline import build_timeline, has_confirmation
@@ -29,11 +27,10 @@ NAIVE = CoordinationMode.NAIVE.value
 # After this long without progress, all calls of a naive checkout have completed or timed out.
 ABANDONED_AFTER = timedelta(seconds=60)
 NAIVE_ABANDONED = "the naive checkout stopped without a decision and will not resume"
-DECIDING_EVENTS = ("OrderConfirmed", "OrderRejected", "OrderCancelled")
 
 
-class UncoordinatedTransactions(OrderTransactions):
-    """A source of transactions that also lists the naive checkouts, and shows what a choreography has published."""
+class NaiveTransactions(OrderTransactions):
+    """A source of transactions that also lists the naive checkouts."""
 
     async def list_page(
         self, query: DistributedTransactionQuery
@@ -65,11 +62,7 @@ class UncoordinatedTransactions(OrderTransactions):
     async def describe(self, order: Order, *, has_record: bool) -> Timeline:
         if order.coordination == NAIVE:
             return await _describe_naive(order)
-
-        timeline = await super().describe(order, has_record=has_record)
-        if has_record and order.coordination == CoordinationMode.CHOREOGRAPHED:
-            return replace(timeline, entries=tuple(_mark_published(timeline.entries)))
-        return timeline
+        return await super().describe(order, has_record=has_record)
 
 
 def _has_state(states: Collection[str]) -> ColumnElement[bool]:
@@ -123,26 +116,3 @@ async def _describe_naive(order: Order) -> Timeline:
     if not order.is_decided and order.updated_at < _abandoned_before():
         return replace(timeline, state="parked", waits_for=f"nothing: {NAIVE_ABANDONED}")
     return timeline
-
-
-def _mark_published(entries: Sequence[TimelineEntry]) -> Iterator[TimelineEntry]:
-    """Show the events of a choreographed order as the messages that the order service has published for them."""
-    is_running = True
-    for entry in entries:
-        if entry.description in DECIDING_EVENTS:
-            is_running = False
-
-        if not is_running or entry.description == "PaymentConfirmationRequested":
-            yield entry
-        elif entry.description == "CancelRequested":
-            yield entry
-            yield replace(
-                entry,
-                description="published CheckoutAborted",
-                detail="",
-                kind=TimelineEntryKind.MESSAGE,
-            )
-        else:
-            yield replace(
-                entry, description=f"published {entry.description}", kind=TimelineEntryKind.MESSAGE
-            )
