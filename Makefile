@@ -221,10 +221,11 @@ costs-accept: $(CLI)
 transcripts: $(STAMP)
 	DOCKYARD_REWRITE_TRANSCRIPTS=1 $(BIN)/python -m pytest tests/framework/saga/transcripts tests/repository/transcripts $(ARGS)
 
-# Retake the console's screenshots in docs/images; needs Chromium.
+# Retake the screenshots of the console and the storefront in docs/images; needs Chromium.
 .PHONY: screenshots
 screenshots: $(STAMP)
 	$(BIN)/python -m tests.cli.console.screenshots
+	$(BIN)/python -m tests.framework.with_shop.storefront.screenshot
 
 # Build the documentation site and serve it at http://127.0.0.1:8000; DOCS_PORT selects another port.
 .PHONY: docs-serve

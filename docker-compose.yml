@@ -76,7 +76,7 @@ x-tracing: &tracing
   OTEL_TRACES_SAMPLER:
   OTEL_TRACES_SAMPLER_ARG:
   # Docker may pass its own proxy settings to containers. These hosts are internal.
-  no_proxy: jaeger-otlp,collector,order-http,payment-http,psp-http
+  no_proxy: jaeger-otlp,collector,order-http,payment-http,shipping-http,cart-http,reports-http,psp-http
 
 x-healthy: &healthy
   interval: 10s
@@ -117,6 +117,8 @@ services:
       - cart-owner-secrets:/secrets/cart-owner
       - reports-secrets:/secrets/reports
       - reports-owner-secrets:/secrets/reports-owner
+      - storefront-secrets:/secrets/storefront
+      - storefront-owner-secrets:/secrets/storefront-owner
       - psp-secrets:/secrets/psp
       - psp-owner-secrets:/secrets/psp-owner
       - postgres-secrets:/secrets/postgres
@@ -141,7 +143,7 @@ services:
     command:
       - postgres
       - --listen_addresses=*
-      - --max_connections=258
+      - --max_connections=292
       # Two-phase commit needs one per participant for each transaction in flight.
       - --max_prepared_transactions=256
       - --log_error_verbosity=terse
@@ -175,7 +177,7 @@ services:
       test: [CMD, pg_isready, --quiet, --host=127.0.0.1, --username=postgres]
       interval: 3s
     volumes: ["postgres-data:/var/lib/postgresql/data", "postgres-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, storefront-data, psp-data]
 
   redis:
     image: ${REDIS_IMAGE:-docker.io/library/redis:7.2-bookworm}
@@ -253,6 +255,7 @@ services:
       order-shipping: {aliases: [order-grpc]}
       cart-order: {aliases: [order-http]}
       reports-order: {aliases: [order-grpc]}
+      storefront-order: {aliases: [order-http]}
 
   order-2:
     <<: *order-replica
@@ -265,6 +268,7 @@ services:
       order-shipping: {aliases: [order-grpc]}
       cart-order: {aliases: [order-http]}
       reports-order: {aliases: [order-grpc]}
+      storefront-order: {aliases: [order-http]}
 
   payment-schema:
     <<: *migration
@@ -387,7 +391,7 @@ services:
       DOCKYARD_SHIPPING_ADMIN_HTTP_PORT: 8124
       DOCKYARD_SHIPPING_GRPC_PORT: 9104
       DOCKYARD_SHIPPING_INTERNAL_GRPC_PORT: 9114
-      DOCKYARD_SHIPPING_ALLOWED_HOSTS: localhost,127.0.0.1,shipping,shipping-admin,shipping-2,shipping-2-admin
+      DOCKYARD_SHIPPING_ALLOWED_HOSTS: localhost,127.0.0.1,shipping,shipping-admin,shipping-2,shipping-2-admin,shipping-http
       DOCKYARD_SHIPPING_PEERS: '{"order": "order-grpc:9111"}'
       DOCKYARD_SHIPPING_CALLERS: '["order"]'
       DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url
@@ -406,6 +410,7 @@ services:
       front:
       shipping-data: {aliases: [shipping-admin, shipping-public]}
       order-shipping: {aliases: [shipping-grpc]}
+      storefront-shipping: {aliases: [shipping-http]}
 
   shipping-2:
     <<: *shipping-replica
@@ -414,6 +419,7 @@ services:
       front:
       shipping-data: {aliases: [shipping-2-admin, shipping-public]}
       order-shipping: {aliases: [shipping-grpc]}
+      storefront-shipping: {aliases: [shipping-http]}
 
   cart-schema:
     <<: *migration
@@ -435,7 +441,7 @@ services:
       DOCKYARD_CART_ADMIN_HTTP_PORT: 8125
       DOCKYARD_CART_GRPC_PORT: 9105
       DOCKYARD_CART_INTERNAL_GRPC_PORT: 9115
-      DOCKYARD_CART_ALLOWED_HOSTS: localhost,127.0.0.1,cart,cart-admin,cart-2,cart-2-admin
+      DOCKYARD_CART_ALLOWED_HOSTS: localhost,127.0.0.1,cart,cart-admin,cart-2,cart-2-admin,cart-http
       DOCKYARD_CART_PEERS: '{"order": "http://order-http:8101"}'
       DOCKYARD_CART_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_CART_REDIS_URL_FILE: /secrets/redis_url
@@ -453,6 +459,7 @@ services:
       front:
       cart-data: {aliases: [cart-admin, cart-public]}
       cart-order:
+      storefront-cart: {aliases: [cart-http]}
 
   cart-2:
     <<: *cart-replica
@@ -461,6 +468,7 @@ services:
       front:
       cart-data: {aliases: [cart-2-admin, cart-public]}
       cart-order:
+      storefront-cart: {aliases: [cart-http]}
 
   reports-schema:
     <<: *migration
@@ -482,7 +490,7 @@ services:
       DOCKYARD_REPORTS_ADMIN_HTTP_PORT: 8126
       DOCKYARD_REPORTS_GRPC_PORT: 9106
       DOCKYARD_REPORTS_INTERNAL_GRPC_PORT: 9116
-      DOCKYARD_REPORTS_ALLOWED_HOSTS: localhost,127.0.0.1,reports,reports-admin,reports-2,reports-2-admin
+      DOCKYARD_REPORTS_ALLOWED_HOSTS: localhost,127.0.0.1,reports,reports-admin,reports-2,reports-2-admin,reports-http
       DOCKYARD_REPORTS_FOLLOWS: '{"order": "order-grpc:9111"}'
       DOCKYARD_REPORTS_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_REPORTS_PEER_SECRETS_FILE: /secrets/peer_secrets
@@ -497,6 +505,7 @@ services:
       front:
       reports-data: {aliases: [reports-admin, reports-public]}
       reports-order:
+      storefront-reports: {aliases: [reports-http]}
 
   reports-2:
     <<: *reports-replica
@@ -505,6 +514,58 @@ services:
       front:
       reports-data: {aliases: [reports-2-admin, reports-public]}
       reports-order:
+      storefront-reports: {aliases: [reports-http]}
+
+  storefront-schema:
+    <<: *migration
+    command: [storefront, migrate]
+    environment:
+      DOCKYARD_STOREFRONT_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_STOREFRONT_DATABASE_OWNER_URL_FILE: /owner/database_owner_url
+    volumes: ["storefront-secrets:/secrets:ro", "storefront-owner-secrets:/owner:ro"]
+    mem_limit: 256m
+    networks: [storefront-data]
+
+  storefront: &storefront-replica
+    <<: *service
+    command: [storefront]
+    environment:
+      <<: *tracing
+      DOCKYARD_STOREFRONT_HOST: '0.0.0.0'
+      DOCKYARD_STOREFRONT_HTTP_PORT: 8108
+      DOCKYARD_STOREFRONT_ADMIN_HTTP_PORT: 8128
+      DOCKYARD_STOREFRONT_ALLOWED_HOSTS: localhost,127.0.0.1,storefront,storefront-admin,storefront-2,storefront-2-admin
+      DOCKYARD_STOREFRONT_PEERS: '{"order": "http://order-http:8101", "shipping": "http://shipping-http:8104", "cart": "http://cart-http:8105", "reports": "http://reports-http:8106"}'
+      DOCKYARD_STOREFRONT_DATABASE_URL_FILE: /secrets/database_url
+      DOCKYARD_STOREFRONT_PEER_SECRETS_FILE: /secrets/peer_secrets
+      DOCKYARD_STOREFRONT_SAMPLE_TOKENS_FILE: /secrets/sample_tokens
+      DOCKYARD_STOREFRONT_AUTH_DEVELOPMENT_KEY_FILE: /secrets/auth_development_key
+      DOCKYARD_STOREFRONT_FORWARDED_ALLOW_IPS: '*'
+      DOCKYARD_CONSOLE_URL: 'http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}00'
+      DOCKYARD_CONSOLE_JAEGER_URL: 'http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86'
+    mem_limit: 256m
+    depends_on:
+      storefront-schema: {condition: service_completed_successfully}
+    healthcheck: {<<: *healthy, test: [CMD, python, -IS, /opt/dockyard/readiness_probe.py, "8108"]}
+    volumes: ["storefront-secrets:/secrets:ro"]
+    networks:
+      front:
+      storefront-data: {aliases: [storefront-admin, storefront-public]}
+      storefront-order:
+      storefront-shipping:
+      storefront-cart:
+      storefront-reports:
+
+  storefront-2:
+    <<: *storefront-replica
+    profiles: [replicas]
+    networks:
+      front:
+      storefront-data: {aliases: [storefront-2-admin, storefront-public]}
+      storefront-order:
+      storefront-shipping:
+      storefront-cart:
+      storefront-reports:
 
   psp-schema:
     <<: *migration
@@ -571,8 +632,9 @@ services:
       - "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}05:9105"
       - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}06:8106"
       - "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}06:9106"
+      - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}08:8108"
       - "127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09:8109"
-    networks: [front, order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
+    networks: [front, order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, storefront-data, psp-data]
 
   # The CLI, inside the services' networks: `docker compose run --rm dockyard audit`.
 
@@ -584,7 +646,7 @@ services:
       DOCKYARD_CONSOLE_URL: http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}00
       DOCKYARD_CONSOLE_JAEGER_URL: http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86
     volumes: ["tools-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, storefront-data, psp-data]
 
   # The web console. The development key in the CLI's target file enables its playground and its audit.
 
@@ -596,7 +658,7 @@ services:
       <<: *cli-settings
       DOCKYARD_CONSOLE_HOST: 0.0.0.0
       DOCKYARD_CONSOLE_PORT: 8100
-      DOCKYARD_CONSOLE_ADMIN_URLS: '{"cart":["http://cart-admin:8125","http://cart-2-admin:8125"],"inventory":["http://inventory-admin:8123","http://inventory-2-admin:8123"],"order":["http://order-admin:8121","http://order-2-admin:8121"],"payment":["http://payment-admin:8122","http://payment-2-admin:8122"],"psp":["http://psp-admin:8129"],"reports":["http://reports-admin:8126","http://reports-2-admin:8126"],"shipping":["http://shipping-admin:8124","http://shipping-2-admin:8124"]}'
+      DOCKYARD_CONSOLE_ADMIN_URLS: '{"cart":["http://cart-admin:8125","http://cart-2-admin:8125"],"inventory":["http://inventory-admin:8123","http://inventory-2-admin:8123"],"order":["http://order-admin:8121","http://order-2-admin:8121"],"payment":["http://payment-admin:8122","http://payment-2-admin:8122"],"psp":["http://psp-admin:8129"],"reports":["http://reports-admin:8126","http://reports-2-admin:8126"],"shipping":["http://shipping-admin:8124","http://shipping-2-admin:8124"],"storefront":["http://storefront-admin:8128","http://storefront-2-admin:8128"]}'
       DOCKYARD_CONSOLE_PUBLIC_URLS: >-
         {"order": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01",
         "payment": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}02",
@@ -604,12 +666,13 @@ services:
         "shipping": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}04",
         "cart": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}05",
         "reports": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}06",
+        "storefront": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}08",
         "psp": "http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09"}
     mem_limit: 512m
     depends_on: {secrets: {condition: service_completed_successfully}}
     healthcheck: {<<: *healthy, test: [CMD, python, -IS, /opt/dockyard/readiness_probe.py, "8100"]}
     volumes: ["tools-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, storefront-data, psp-data]
 
   # Loads the sample data, prints what to try next, and exits. DOCKYARD_SEED_REPLICAS=0 skips it.
 
@@ -621,6 +684,7 @@ services:
       - |
         dockyard seed --public-url http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01
         echo
+        echo "Open the shop:    http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}08"
         echo "Run a command:    docker compose run --rm dockyard order place lamp=1"
         echo "Web console:      docker compose run --rm dockyard console link"
         echo "Get a token:      docker compose run --rm dockyard token ada"
@@ -635,9 +699,10 @@ services:
       shipping: {condition: service_healthy}
       cart: {condition: service_healthy}
       reports: {condition: service_healthy}
+      storefront: {condition: service_healthy}
       psp: {condition: service_healthy}
     volumes: ["tools-secrets:/secrets:ro"]
-    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data]
+    networks: [order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, storefront-data]
 
   # Idles. Its dependencies make `docker compose up --detach` return only when the system is ready, and fail otherwise.
   # It must keep running, because `up --wait` reports a job that exits with no dependents as an error.
@@ -669,6 +734,7 @@ services:
       shipping-data: {aliases: [jaeger-otlp]}
       cart-data: {aliases: [jaeger-otlp]}
       reports-data: {aliases: [jaeger-otlp]}
+      storefront-data: {aliases: [jaeger-otlp]}
       psp-data: {aliases: [jaeger-otlp]}
       observers: {aliases: [jaeger-otlp, jaeger-http]}
 
@@ -684,7 +750,7 @@ services:
     mem_limit: 512m
     depends_on: {config-files: {condition: service_completed_successfully}}
     volumes: ["observability-config:/etc/dockyard:ro"]
-    networks: [observers, order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, psp-data]
+    networks: [observers, order-data, payment-data, inventory-data, shipping-data, cart-data, reports-data, storefront-data, psp-data]
 
   prometheus:
     <<: *server
@@ -709,6 +775,7 @@ services:
       shipping-data:
       cart-data:
       reports-data:
+      storefront-data:
       psp-data:
       observers: {aliases: [prometheus-http]}
 
@@ -743,6 +810,7 @@ networks:
   shipping-data: {internal: true}
   cart-data: {internal: true}
   reports-data: {internal: true}
+  storefront-data: {internal: true}
   psp-data: {internal: true}
   order-inventory: {internal: true}
   order-payment: {internal: true}
@@ -750,6 +818,10 @@ networks:
   payment-psp: {internal: true}
   cart-order: {internal: true}
   reports-order: {internal: true}
+  storefront-order: {internal: true}
+  storefront-shipping: {internal: true}
+  storefront-cart: {internal: true}
+  storefront-reports: {internal: true}
   observers: {internal: true}
   # Publishes ports on the host, and lets the services call outside systems. Containers cannot reach each other through it.
   front:
@@ -773,6 +845,8 @@ volumes:
   cart-owner-secrets:
   reports-secrets:
   reports-owner-secrets:
+  storefront-secrets:
+  storefront-owner-secrets:
   psp-secrets:
   psp-owner-secrets:
   postgres-secrets:

@@ -21,4 +21,6 @@ services:
   cart-2: *instrumented
   reports: *instrumented
   reports-2: *instrumented
+  storefront: *instrumented
+  storefront-2: *instrumented
   psp: *instrumented

@@ -36,6 +36,10 @@ services:
     environment: {DOCKYARD_REPORTS_TLS_DIRECTORY: /secrets/tls}
   reports-2:
     environment: {DOCKYARD_REPORTS_TLS_DIRECTORY: /secrets/tls}
+  storefront:
+    environment: {DOCKYARD_STOREFRONT_TLS_DIRECTORY: /secrets/tls}
+  storefront-2:
+    environment: {DOCKYARD_STOREFRONT_TLS_DIRECTORY: /secrets/tls}
   psp:
     environment: {DOCKYARD_PSP_TLS_DIRECTORY: /secrets/tls}
   gateway:

@@ -744,6 +744,65 @@ static_resources:
                   - name: envoy.filters.http.router
                     typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
 
+    - name: storefront-http
+      address: {socket_address: {address: 0.0.0.0, port_value: 8108}}
+      per_connection_buffer_limit_bytes: 32768
+      filter_chains:
+        - filters:
+            - name: envoy.filters.network.http_connection_manager
+              typed_config:
+                "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+                stat_prefix: storefront-http
+                codec_type: HTTP1
+                use_remote_address: true
+                max_request_headers_kb: 32
+                request_headers_timeout: 10s
+                stream_idle_timeout: 300s
+                common_http_protocol_options: {idle_timeout: 60s}
+                access_log:
+                  - filter: {response_flag_filter: {}}
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog
+                      log_format:
+                        text_format_source:
+                          inline_string: "[%START_TIME%] storefront-http %REQ(:METHOD)% %RESPONSE_CODE% %RESPONSE_FLAGS% %RESPONSE_CODE_DETAILS% %DURATION%ms client=%DOWNSTREAM_REMOTE_ADDRESS% replica=%UPSTREAM_HOST%\n"
+                route_config:
+                  request_headers_to_add:
+                    - header: {key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"}
+                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                  virtual_hosts:
+                    - name: storefront-http
+                      domains: ["*"]
+                      routes: [{match: {prefix: /}, route: {cluster: storefront-http, timeout: 0s}}]
+                      retry_policy:
+                        retry_on: connect-failure,refused-stream,reset-before-request
+                        num_retries: 2
+                        host_selection_retry_max_attempts: 3
+                        retry_host_predicate:
+                          - name: envoy.retry_host_predicates.previous_hosts
+                            typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
+                request_timeout: 30s
+                upgrade_configs:
+                  # Without the buffer filter, which would wait for the end of the request.
+                  - upgrade_type: websocket
+                    filters:
+                      - name: envoy.filters.http.router
+                        typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
+                local_reply_config:
+                  mappers:
+                    # 503 would tell the client that the request had no effect, but the replica may have received it.
+                    - {filter: {response_flag_filter: {flags: [UC, UR]}}, status_code: 504}
+                  body_format:
+                    content_type: application/problem+json
+                    json_format: {status: "%RESPONSE_CODE%", code: gateway-error, detail: "%LOCAL_REPLY_BODY%"}
+                http_filters:
+                  - name: envoy.filters.http.buffer
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                      max_request_bytes: 262144
+                  - name: envoy.filters.http.router
+                    typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router, suppress_envoy_headers: true}
+
     - name: psp-http
       address: {socket_address: {address: 0.0.0.0, port_value: 8109}}
       per_connection_buffer_limit_bytes: 32768
@@ -1162,6 +1221,31 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
           explicit_http_config: {http2_protocol_options: {initial_stream_window_size: 65536, initial_connection_window_size: 1048576}}
           common_http_protocol_options: {idle_timeout: 5s}
+
+    - name: storefront-http
+      cluster_type:
+        name: envoy.cluster.dns
+        typed_config: {"@type": type.googleapis.com/envoy.extensions.clusters.dns.v3.DnsCluster, dns_lookup_family: V4_ONLY, dns_refresh_rate: 1s}
+      connect_timeout: 1s
+      per_connection_buffer_limit_bytes: 32768
+      load_assignment:
+        cluster_name: storefront-http
+        endpoints:
+          - lb_endpoints:
+              - endpoint:
+                  address: {socket_address: {address: storefront-public., port_value: 8108}}
+                  health_check_config: {port_value: 8108}
+      health_checks:
+        - {http_health_check: {path: /readyz}, interval: 2s, no_traffic_interval: 2s, timeout: 4s, healthy_threshold: 1, unhealthy_threshold: 2}
+      ignore_health_on_host_removal: true
+      common_lb_config: {healthy_panic_threshold: {value: 1}}
+      circuit_breakers:
+        thresholds: [{max_connections: 8000, max_pending_requests: 8000, max_requests: 8000, max_retries: 8000}]
+      typed_extension_protocol_options:
+        envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+          "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+          explicit_http_config: {http_protocol_options: {}}
+          common_http_protocol_options: {idle_timeout: 60s}
 
     - name: psp-http
       cluster_type:

@@ -84,6 +84,18 @@ scrape_configs:
     relabel_configs:
       - {target_label: job, replacement: dockyard}
       - {target_label: service, replacement: reports}
+  - job_name: dockyard-storefront
+    scheme: https
+    tls_config:
+      ca_file: /secrets/tls/ca.crt
+      cert_file: /secrets/tls/tls.crt
+      key_file: /secrets/tls/tls.key
+      server_name: storefront-admin
+    dns_sd_configs:
+      - {names: [storefront-public], type: A, port: 8128, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: storefront}
   - job_name: dockyard-psp
     scheme: https
     tls_config:

@@ -47,6 +47,12 @@ scrape_configs:
     relabel_configs:
       - {target_label: job, replacement: dockyard}
       - {target_label: service, replacement: reports}
+  - job_name: dockyard-storefront
+    dns_sd_configs:
+      - {names: [storefront-public], type: A, port: 8128, refresh_interval: 5s}
+    relabel_configs:
+      - {target_label: job, replacement: dockyard}
+      - {target_label: service, replacement: storefront}
   - job_name: dockyard-psp
     dns_sd_configs:
       - {names: [psp-public], type: A, port: 8129, refresh_interval: 5s}

@@ -14,6 +14,7 @@ resources:
   - shipping.yaml
   - cart.yaml
   - reports.yaml
+  - storefront.yaml
 configMapGenerator:
   - name: order
     literals:
@@ -110,3 +111,14 @@ configMapGenerator:
       - DOCKYARD_REPORTS_PEER_SECRETS_FILE=/secrets/peer_secrets
       - DOCKYARD_REPORTS_SHUTDOWN_DELAY_SECONDS=5
       - DOCKYARD_REPORTS_DRAIN_SECONDS=10
+  - name: storefront
+    literals:
+      - DOCKYARD_STOREFRONT_HOST=0.0.0.0
+      - DOCKYARD_STOREFRONT_HTTP_PORT=8108
+      - DOCKYARD_STOREFRONT_ADMIN_HTTP_PORT=8128
+      - DOCKYARD_STOREFRONT_ALLOWED_HOSTS=localhost,127.0.0.1,storefront,storefront-admin,storefront.dockyard,storefront-admin.dockyard,*.dockyard.svc,*.dockyard.svc.cluster.local,storefront.example.com
+      - 'DOCKYARD_STOREFRONT_PEERS={"order": "http://order:8101", "shipping": "http://shipping:8104", "cart": "http://cart:8105", "reports": "http://reports:8106"}'
+      - DOCKYARD_STOREFRONT_DATABASE_URL_FILE=/secrets/database_url
+      - DOCKYARD_STOREFRONT_PEER_SECRETS_FILE=/secrets/peer_secrets
+      - DOCKYARD_STOREFRONT_SHUTDOWN_DELAY_SECONDS=5
+      - DOCKYARD_STOREFRONT_DRAIN_SECONDS=10

@@ -327,6 +327,40 @@ services:
       DOCKYARD_REPORTS_SHUTDOWN_DELAY_SECONDS: "5"
       DOCKYARD_REPORTS_DRAIN_SECONDS: "10"
     developmentEnv: {}
+  storefront:
+    existingSecret: "storefront-secrets"
+    existingOwnerSecret: "storefront-owner-secrets"
+    hosts: ["storefront.example.com"]
+    grpcHosts: []
+    cpu: "100m"
+    memory: "256Mi"
+    migrationCpu: "100m"
+    migrationMemory: "256Mi"
+    settings: {}
+    package: "storefront"
+    envPrefix: "DOCKYARD_STOREFRONT_"
+    simulator: false
+    participant: false
+    usesRedis: false
+    usesSharedAuth: true
+    hasExternalPeers: false
+    ports:
+      http: 8108
+      grpc: 0
+      internalGrpc: 0
+      adminHttp: 8128
+    env:
+      DOCKYARD_STOREFRONT_HOST: "0.0.0.0"
+      DOCKYARD_STOREFRONT_HTTP_PORT: "8108"
+      DOCKYARD_STOREFRONT_ADMIN_HTTP_PORT: "8128"
+      DOCKYARD_STOREFRONT_ALLOWED_HOSTS: "localhost,127.0.0.1,storefront,storefront-admin"
+      DOCKYARD_STOREFRONT_PEERS: "{\"order\": \"http://order:8101\", \"shipping\": \"http://shipping:8104\", \"cart\": \"http://cart:8105\", \"reports\": \"http://reports:8106\"}"
+      DOCKYARD_STOREFRONT_DATABASE_URL_FILE: "/secrets/database_url"
+      DOCKYARD_STOREFRONT_PEER_SECRETS_FILE: "/secrets/peer_secrets"
+      DOCKYARD_STOREFRONT_SHUTDOWN_DELAY_SECONDS: "5"
+      DOCKYARD_STOREFRONT_DRAIN_SECONDS: "10"
+    developmentEnv:
+      DOCKYARD_STOREFRONT_SAMPLE_TOKENS_FILE: "/secrets/sample_tokens"
   psp:
     existingSecret: "psp-secrets"
     existingOwnerSecret: "psp-owner-secrets"

@@ -25,3 +25,4 @@ services:
   shipping: {hosts: [shipping.example.com]}
   cart: {hosts: [cart.example.com]}
   reports: {hosts: [reports.example.com]}
+  storefront: {hosts: [storefront.example.com]}

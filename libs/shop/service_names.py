@@ -2,10 +2,25 @@
 
 from shop.checkout import PARTICIPANTS
 
-__all__ = ["CHECKOUT_SERVICES", "MESSAGING_SERVICES", "PARTICIPANTS", "SERVICE_NAMES"]
+__all__ = [
+    "API_SERVICES",
+    "CHECKOUT_SERVICES",
+    "MESSAGING_SERVICES",
+    "PARTICIPANTS",
+    "SERVICE_NAMES",
+]
 
 # The services that publish and consume the events of orders.
 MESSAGING_SERVICES = ("order", *PARTICIPANTS)
 # The services that an order passes through. Each one comes after the services that it sends commands to.
 CHECKOUT_SERVICES = ("psp", *PARTICIPANTS, "order")
-SERVICE_NAMES = (*CHECKOUT_SERVICES, "cart", "reports")
+# All but the web pages.
+API_SERVICES = (
+    *CHECKOUT_SERVICES,
+    "cart",
+    "reports",
+)
+SERVICE_NAMES = (
+    *API_SERVICES,
+    "storefront",
+)

@@ -31,4 +31,7 @@ plugin = Plugin(
         "shop_cli.keys:generate_psp_key",
         "shop_cli.keys:generate_webhook_secret",
     ],
+    sample_users={
+        "storefront": {"ada": [], "alan": [], "grace": ["staff:dispatch", "staff:reports"]}
+    },
 )

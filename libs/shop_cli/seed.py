@@ -71,7 +71,10 @@ async def load_sample_data(platform: PlatformEndpoints) -> None:
 
 
 def next_steps(platform: PlatformEndpoints) -> RenderableType:
-    return render_next_steps(platform.urls["order"])
+    steps = render_next_steps(platform.urls["order"])
+    if url := platform.urls.get("storefront"):
+        return Group(PlainTextLine(""), PlainTextLine(f"Open the shop: {url}", "bold"), steps)
+    return steps
 
 
 def render_next_steps(order_url: str, *, is_deployed: bool = False) -> RenderableType:

@@ -51,6 +51,7 @@ groups:
               or absent(up{job="dockyard", service="shipping"})
               or absent(up{job="dockyard", service="cart"})
               or absent(up{job="dockyard", service="reports"})
+              or absent(up{job="dockyard", service="storefront"})
             )
         for: 1m
         labels: {severity: page}

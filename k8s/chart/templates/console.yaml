@@ -12,7 +12,7 @@
   {{- $secret = $console.existingSecret }}
   {{- $file = "client_secret" }}
   {{- $settings = merge $settings (include "dockyard.internal.auth" . | fromJson) (dict "CLIENT_ID" $console.clientId "SCOPES" $console.scopes) }}
-  {{- $_ := set $settings "ADMIN_URLS" `{"cart": ["http://cart-admin:8125"], "inventory": ["http://inventory-admin:8123"], "order": ["http://order-admin:8121"], "payment": ["http://payment-admin:8122"], "reports": ["http://reports-admin:8126"], "shipping": ["http://shipping-admin:8124"]}` }}
+  {{- $_ := set $settings "ADMIN_URLS" `{"cart": ["http://cart-admin:8125"], "inventory": ["http://inventory-admin:8123"], "order": ["http://order-admin:8121"], "payment": ["http://payment-admin:8122"], "reports": ["http://reports-admin:8126"], "shipping": ["http://shipping-admin:8124"], "storefront": ["http://storefront-admin:8128"]}` }}
 
   {{- if $secret }}
     {{- $_ := set $settings "CLIENT_SECRET_FILE" "/secrets/client_secret" }}
@@ -138,6 +138,12 @@ spec:
         - {port: 8126}
 {{- if $.Values.development.enabled }}
         - {port: 8106}
+{{- end }}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: storefront}}}]
+      ports:
+        - {port: 8128}
+{{- if $.Values.development.enabled }}
+        - {port: 8108}
 {{- end }}
 {{- if $.Values.development.enabled }}
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: psp}}}]

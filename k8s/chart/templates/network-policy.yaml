@@ -36,7 +36,7 @@ spec:
       ports: [{port: 9111}]
     - from:
         - podSelector:
-            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [cart]}]
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [cart, storefront]}]
       ports: [{port: 8101}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: payment}}}]
@@ -90,6 +90,10 @@ spec:
         - podSelector:
             matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order]}]
       ports: [{port: 9114}]
+    - from:
+        - podSelector:
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [storefront]}]
+      ports: [{port: 8104}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports: [{port: 9111}]
@@ -101,6 +105,11 @@ metadata: {name: cart}
 spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: cart}}
   policyTypes: [Ingress, Egress]
+  ingress:
+    - from:
+        - podSelector:
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [storefront]}]
+      ports: [{port: 8105}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports: [{port: 8101}]
@@ -112,9 +121,31 @@ metadata: {name: reports}
 spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: reports}}
   policyTypes: [Ingress, Egress]
+  ingress:
+    - from:
+        - podSelector:
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [storefront]}]
+      ports: [{port: 8106}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports: [{port: 9111}]
+---
+# The peers of storefront. gRPC is allowed both ways, because a participant queries its coordinator for outcomes.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: storefront}
+spec:
+  podSelector: {matchLabels: {app.kubernetes.io/name: storefront}}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
+      ports: [{port: 8101}]
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: shipping}}}]
+      ports: [{port: 8104}]
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: cart}}}]
+      ports: [{port: 8105}]
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: reports}}}]
+      ports: [{port: 8106}]
 ---
 # Namespaces labelled dockyard=callers, such as that of an ingress controller, may reach the public ports.
 apiVersion: networking.k8s.io/v1
@@ -122,11 +153,11 @@ kind: NetworkPolicy
 metadata: {name: callers}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, storefront]}]
   policyTypes: [Ingress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: callers}}}]
-      ports: [{port: 8101}, {port: 9101}, {port: 8102}, {port: 9102}, {port: 8103}, {port: 9103}, {port: 8104}, {port: 9104}, {port: 8105}, {port: 9105}, {port: 8106}, {port: 9106}]
+      ports: [{port: 8101}, {port: 9101}, {port: 8102}, {port: 9102}, {port: 8103}, {port: 9103}, {port: 8104}, {port: 9104}, {port: 8105}, {port: 9105}, {port: 8106}, {port: 9106}, {port: 8108}]
 ---
 # Namespaces labelled dockyard=operators may reach the admin ports.
 apiVersion: networking.k8s.io/v1
@@ -134,11 +165,11 @@ kind: NetworkPolicy
 metadata: {name: operators}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, storefront]}]
   policyTypes: [Ingress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: operators}}}]
-      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8126}]
+      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8126}, {port: 8128}]
 ---
 # Namespaces labelled dockyard=observers may scrape metrics and receive spans.
 apiVersion: networking.k8s.io/v1
@@ -149,7 +180,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from: [{namespaceSelector: {matchLabels: {dockyard: observers}}}]
-      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8126}, {port: 8129}]
+      ports: [{port: 8121}, {port: 8122}, {port: 8123}, {port: 8124}, {port: 8125}, {port: 8126}, {port: 8128}, {port: 8129}]
   egress:
     - to: [{namespaceSelector: {matchLabels: {dockyard: observers}}}]
       ports: [{port: 4317}]

@@ -82,6 +82,10 @@ spec:
       ports:
         - {port: 8126}
         - {port: 8106}
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: storefront}}}]
+      ports:
+        - {port: 8128}
+        - {port: 8108}
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: psp}}}]
       ports:
         - {port: 8129}

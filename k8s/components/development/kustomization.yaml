@@ -20,6 +20,10 @@ configMapGenerator:
     behavior: merge
     literals:
       - 'DOCKYARD_PAYMENT_PEERS={"order": "order-grpc:9111", "psp": "http://psp:8109"}'
+  - name: storefront
+    behavior: merge
+    literals:
+      - DOCKYARD_STOREFRONT_SAMPLE_TOKENS_FILE=/secrets/sample_tokens
   - name: psp
     literals:
       - DOCKYARD_PSP_HOST=0.0.0.0

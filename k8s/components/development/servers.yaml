@@ -30,7 +30,7 @@ spec:
           args:
             - postgres
             - --listen_addresses=*
-            - --max_connections=496
+            - --max_connections=564
             # Two-phase commit needs one per participant for each transaction in flight.
             - --max_prepared_transactions=256
             - --log_error_verbosity=terse
@@ -152,6 +152,8 @@ spec:
             - {name: cart-owner, mountPath: /secrets/cart-owner, readOnly: true}
             - {name: reports, mountPath: /secrets/reports, readOnly: true}
             - {name: reports-owner, mountPath: /secrets/reports-owner, readOnly: true}
+            - {name: storefront, mountPath: /secrets/storefront, readOnly: true}
+            - {name: storefront-owner, mountPath: /secrets/storefront-owner, readOnly: true}
             - {name: psp, mountPath: /secrets/psp, readOnly: true}
             - {name: psp-owner, mountPath: /secrets/psp-owner, readOnly: true}
             - {name: postgres, mountPath: /secrets/postgres, readOnly: true}
@@ -170,6 +172,8 @@ spec:
         - {name: cart-owner, secret: {secretName: cart-owner-secrets, optional: true}}
         - {name: reports, secret: {secretName: reports-secrets}}
         - {name: reports-owner, secret: {secretName: reports-owner-secrets, optional: true}}
+        - {name: storefront, secret: {secretName: storefront-secrets}}
+        - {name: storefront-owner, secret: {secretName: storefront-owner-secrets, optional: true}}
         - {name: psp, secret: {secretName: psp-secrets}}
         - {name: psp-owner, secret: {secretName: psp-owner-secrets, optional: true}}
         - {name: postgres, secret: {secretName: postgres-secrets}}
@@ -185,7 +189,7 @@ spec:
   ingress:
     - from:
         - podSelector:
-            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, psp, tools, console]}]
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, storefront, psp, tools, console]}]
       ports: [{port: 5432}]
 ---
 apiVersion: networking.k8s.io/v1
@@ -193,7 +197,7 @@ kind: NetworkPolicy
 metadata: {name: to-postgres}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, psp, tools, console]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, storefront, psp, tools, console]}]
   policyTypes: [Egress]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: postgres}}}]

@@ -62,3 +62,13 @@ spec:
   maxReplicas: 4
   metrics:
     - {type: Resource, resource: {name: cpu, target: {type: AverageValue, averageValue: 600m}}}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata: {name: storefront}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: storefront}
+  minReplicas: 2
+  maxReplicas: 4
+  metrics:
+    - {type: Resource, resource: {name: cpu, target: {type: AverageValue, averageValue: 600m}}}

@@ -90,6 +90,20 @@ patches:
                 env:
                   - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
+  - target: {kind: Deployment, name: storefront}
+    patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: storefront}
+      spec:
+        template:
+          metadata: {annotations: {prometheus.io/scrape: "true", prometheus.io/port: "8128"}}
+          spec:
+            containers:
+              - name: service
+                env:
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
+                    valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
   - target: {kind: Deployment, name: psp}
     patch: |
       apiVersion: apps/v1

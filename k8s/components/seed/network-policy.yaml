@@ -21,13 +21,15 @@ spec:
       ports: [{port: 8105}]
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: reports}}}]
       ports: [{port: 8106}]
+    - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: storefront}}}]
+      ports: [{port: 8108}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: seed-to-services}
 spec:
   podSelector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports]}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [order, payment, inventory, shipping, cart, reports, storefront]}]
   policyTypes: [Ingress]
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: seed}}}]

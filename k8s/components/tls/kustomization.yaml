@@ -91,6 +91,20 @@ patches:
                 env: [{name: DOCKYARD_REPORTS_TLS_DIRECTORY, value: /tls}]
                 volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
             volumes: [{name: tls, secret: {secretName: reports-tls}}]
+  - target: {kind: Deployment, name: storefront}
+    patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: storefront}
+      spec:
+        template:
+          metadata: {annotations: {prometheus.io/scheme: https}}
+          spec:
+            containers:
+              - name: service
+                env: [{name: DOCKYARD_STOREFRONT_TLS_DIRECTORY, value: /tls}]
+                volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
+            volumes: [{name: tls, secret: {secretName: storefront-tls}}]
   - target: {kind: Deployment, name: psp}
     patch: |
       apiVersion: apps/v1

@@ -103,6 +103,21 @@ files:
 ---
 apiVersion: builtin
 kind: SecretGenerator
+metadata: {name: storefront-secrets}
+files:
+  - secrets/storefront/database_url
+  - secrets/storefront/peer_secrets
+  - secrets/storefront/auth_development_key
+  - secrets/storefront/sample_tokens
+---
+apiVersion: builtin
+kind: SecretGenerator
+metadata: {name: storefront-owner-secrets}
+files:
+  - secrets/storefront-owner/database_owner_url
+---
+apiVersion: builtin
+kind: SecretGenerator
 metadata: {name: psp-secrets}
 files:
   - secrets/psp/database_url

@@ -304,7 +304,7 @@ def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
         assert asyncio.run(fetch_rows(url, PRIVILEGES_SQL)) == [("SELECT",)]
         for change in (
             "INSERT INTO added_later VALUES (1)",
-            "DELETE FROM dockyard.alembic_version",
+            "DELETE FROM dockyard.jobs",
             "CREATE TABLE mine ()",
         ):
             with pytest.raises(asyncpg.InsufficientPrivilegeError):

@@ -222,6 +222,5 @@ async def test_relays_and_consumers_match_the_declared_topics(
 
 
 def test_every_service_is_covered() -> None:
-    assert {service.name for service in SERVICES} - {
-        "psp"
-    } == SERVICE_CASES.keys()  # psp has no background tasks.
+    without_own_tasks = {"psp", "storefront"}
+    assert {service.name for service in SERVICES} - without_own_tasks == SERVICE_CASES.keys()

@@ -50,6 +50,7 @@ ENVOY_WHEEL = Requirement("a platform for which Envoy has a wheel", "make has-en
 
 PYTHON = ".venv/bin/python"
 PYTEST = f"{PYTHON} -m pytest"
+CHROMIUM = Requirement("Chromium", f"{PYTHON} -m tests.cli.console.browser")
 PARALLEL_PYTEST = f"{PYTEST} --numprocesses auto --dist loadgroup"
 # For tests that mostly wait, for a lease to expire or for a fault to end.
 WAITING_PYTEST = f"{PYTEST} --numprocesses 6 --dist worksteal"
@@ -243,7 +244,7 @@ SLOW_STAGES = (
     ),
     Stage(
         "template",
-        "A new shop passes its CI, also with a new field and participant, and without the cart, Kafka and four modes",
+        "The smallest, the default and the largest new shop pass their CI, the largest also after each guide",
         f"{PYTEST} --verbose tests/repository/template/template_checks.py",
         (CURL,),
         timeout_minutes=120,
@@ -252,7 +253,13 @@ SLOW_STAGES = (
         "console",
         "The web console in a browser, with screenshots in build/screenshots",
         f"{PYTEST} tests/cli/console/browser_checks.py tests/cli/console/graph_checks.py",
-        (Requirement("Chromium", f"{PYTHON} -m tests.cli.console.browser"),),
+        (CHROMIUM,),
+    ),
+    Stage(
+        "storefront",
+        "The storefront in a browser, with frozen and killed services, and screenshots in build/screenshots",
+        f"{PYTEST} tests/framework/with_shop/storefront/browser_checks.py",
+        (CHROMIUM,),
     ),
     Stage(
         "fuzz",

@@ -35,6 +35,7 @@ from tests.repository.deploy.compose_helpers import (
 )
 from tests.repository.deploy.console_visit import sign_in, use_playground, wait_for_replicas
 from tests.repository.deploy.jaeger_api import get_trace
+from tests.repository.deploy.storefront_visit import buy_a_lamp
 from tests.repository.docs.readme_blocks import quick_start_commands
 from tests.support.platform_client import SERVED_ADDRESS
 from tests.support.shop_system import SERVICES
@@ -182,9 +183,12 @@ def order_a_cart(project: ComposeProject) -> None:
     assert order_id in project.compose("run", "--rm", "-T", "dockyard", "order", "show", order_id)
 
 
-def test_a_cart_is_ordered_through_the_gateway(docker: DockerCli) -> None:
+def test_a_cart_and_the_storefront_order_through_the_gateway(docker: DockerCli) -> None:
     with compose_project(docker, "dockyard-cart", (82, 92)) as project:
         order_a_cart(project)
+
+        assert "http://127.0.0.1:8208" in project.compose("logs", "seed")
+        assert 'href="http://127.0.0.1:8286/trace/' in buy_a_lamp("http://127.0.0.1:8208")
 
 
 def test_an_orphaned_process_does_not_restart_postgresql(docker: DockerCli) -> None:
@@ -347,5 +351,6 @@ def test_two_instances_run_side_by_side(docker: DockerCli, tmp_path: Path) -> No
             print(f"memory of {project.name} in MiB: {memory}")
             assert memory.pop("gateway") < MAX_GATEWAY_MIB
             assert memory.pop("cart") < MAX_IDLE_SERVICE_MIB
+            assert memory.pop("storefront") < MAX_IDLE_SERVICE_MIB
             assert memory.pop("reports") < MAX_REPORTS_MIB
             assert sum(memory.values()) < MAX_CHECKOUT_MIB, memory

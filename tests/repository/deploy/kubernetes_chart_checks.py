@@ -144,11 +144,14 @@ def backends(manifests: Sequence[Manifest], kind: str) -> dict[str, tuple[str, i
     return found
 
 
-def test_routes_lead_only_to_public_ports_and_not_to_simulators() -> None:
+def test_routes_lead_only_to_public_ports_and_not_to_simulators_or_sample_users() -> None:
     services = {"order": {"grpcHosts": ["grpc.example.com"]}, "psp": {"hosts": ["psp.example.com"]}}
     gateway = render_chart(K8S, DEVELOPMENT | {"gateway": GATEWAY, "services": services})
     ingress = render_chart(K8S, DEVELOPMENT | {"ingress": INGRESS, "services": services})
     rest = {f"{service.name}.example.com": (service.name, service.http_port) for service in PUBLIC}
+    assert backends(render(ingress=INGRESS), "Ingress") == rest
+
+    del rest["storefront.example.com"]
     assert backends(gateway, "HTTPRoute") == backends(ingress, "Ingress") == rest
     assert backends(gateway, "GRPCRoute") == {"grpc.example.com": ("order", 9101)}
 

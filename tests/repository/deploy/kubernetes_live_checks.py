@@ -40,6 +40,7 @@ from tests.repository.deploy.kubernetes_shop import (
     start_client,
     use_images_in_overlay,
     use_images_in_values,
+    visit_storefront,
 )
 
 CONTEXT = os.environ.get("DOCKYARD_KUBE_CONTEXT", "")
@@ -174,6 +175,9 @@ class TestChart:
     def test_the_console_shows_every_pod_and_has_a_playground(self, cluster: Cluster) -> None:
         visit_console(cluster)
 
+    def test_the_storefront_confirms_an_order(self, cluster: Cluster) -> None:
+        visit_storefront(cluster)
+
     def test_the_api_server_accepts_production_values_without_warnings(
         self, cluster: Cluster, checkout: Path
     ) -> None:
@@ -232,6 +236,9 @@ class TestDevOverlay:
 
     def test_the_console_shows_every_pod_and_has_a_playground(self, cluster: Cluster) -> None:
         visit_console(cluster)
+
+    def test_the_storefront_confirms_an_order(self, cluster: Cluster) -> None:
+        visit_storefront(cluster)
 
     def test_applying_again_changes_no_workload(self, cluster: Cluster, overlay: Path) -> None:
         def generations() -> dict[str, int]:

@@ -68,7 +68,8 @@ ALL_COMPONENTS_OVERLAY = {
     ],
 }
 # The services' figures are the highest samples of the stage `growth`. PostgreSQL and Redis were measured in the Compose
-# demo, with their page caches, and `reports` while it caught up with 20,000 events.
+# demo, with their page caches, and `reports` while it caught up with 20,000 events. The storefront was measured in
+# the shop's tests.
 PEAK_MEMORY_MIB = {
     "order": 188,
     "payment": 177,
@@ -77,6 +78,7 @@ PEAK_MEMORY_MIB = {
     "psp": 172,
     "cart": 149,
     "reports": 169,
+    "storefront": 166,
     "postgres": 581,
     "redis": 23,
 }

@@ -99,6 +99,12 @@ def run_cli(cluster: Cluster, *arguments: str) -> dict[str, Any]:
     )
 
 
+def visit_storefront(cluster: Cluster) -> None:
+    """Buy a lamp in the storefront, from the client pod."""
+    script = Path(__file__).with_name("storefront_visit.py").read_text()
+    cluster.kubectl("exec", "client", "--", "python3", "-c", script, "http://storefront:8108")
+
+
 def fetch_in_client(cluster: Cluster, url: str) -> str:
     """Send a GET request from the client pod, and return the body, also if the status is an error."""
     return cluster.kubectl("exec", "client", "--", "python3", "-c", FETCH, url)

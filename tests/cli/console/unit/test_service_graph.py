@@ -16,6 +16,7 @@ def test_callers_are_on_the_left_and_only_the_webhook_points_back() -> None:
 
     columns = [[node.service.name for node in column] for column in drawing.columns]
     assert columns == [
+        ["storefront"],
         ["cart", "reports"],
         ["order"],
         ["inventory", "payment", "shipping"],

@@ -11,7 +11,7 @@ from standardwebhooks import Webhook
 
 from dockyard.clock import SystemClock
 from dockyard_cli.local.options import PlatformOptions
-from shop.service_names import SERVICE_NAMES
+from shop.service_names import API_SERVICES, SERVICE_NAMES
 from tests.framework.with_shop.end_to_end.hostile_requests import (
     BODIES,
     TEXTS,
@@ -66,7 +66,7 @@ def vary(
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("urls_attribute", ["urls", "admin_urls"])
-@pytest.mark.parametrize("service", SERVICE_NAMES)
+@pytest.mark.parametrize("service", API_SERVICES)
 def test_a_service_refuses_malformed_input(
     shop: PlatformClient, service: str, urls_attribute: str
 ) -> None:

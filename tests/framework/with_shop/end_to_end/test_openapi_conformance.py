@@ -9,7 +9,7 @@ import pytest
 
 from dockyard.http.app import MAX_WAIT_SECONDS
 from dockyard_cli.local.platform import LocalPlatform
-from shop.service_names import SERVICE_NAMES
+from shop.service_names import API_SERVICES
 from tests.support.platform_client import full_access_headers
 
 # The number of random requests per operation, which the stage `fuzz` sets. By default only the coverage phase runs,
@@ -26,7 +26,7 @@ HOOKS = Path(__file__).with_name("schemathesis_hooks.py")
 @pytest.mark.sweep
 @pytest.mark.xdist_group("documents")
 @pytest.mark.parametrize("urls_attribute", ["urls", "admin_urls"])
-@pytest.mark.parametrize("service", SERVICE_NAMES)
+@pytest.mark.parametrize("service", API_SERVICES)
 def test_a_service_conforms_to_its_openapi_document(
     fuzz_platform: LocalPlatform, service: str, urls_attribute: str, tmp_path: Path
 ) -> None:

@@ -13,7 +13,7 @@ from dockyard_cli.local.options import PlatformOptions
 from dockyard_cli.local.platform import LocalPlatform
 from dockyard_cli.local.ports import free_port
 from dockyard_cli.system import HOST
-from shop.service_names import SERVICE_NAMES
+from shop.service_names import API_SERVICES, SERVICE_NAMES
 from tests.framework.with_shop.end_to_end.openapi_examples import (
     GENERATED_IDS,
     example_requests,
@@ -195,7 +195,7 @@ def test_ship_explains_why_an_order_cannot_be_shipped(seeded: LocalPlatform) -> 
         assert order_id in error["detail"]
 
 
-@pytest.mark.parametrize("service", SERVICE_NAMES)
+@pytest.mark.parametrize("service", API_SERVICES)
 def test_the_documented_examples_succeed(
     seeded: LocalPlatform, client: httpx.Client, service: str
 ) -> None:
@@ -222,7 +222,7 @@ def test_the_documented_examples_succeed(
             )
 
 
-@pytest.mark.parametrize("service", SERVICE_NAMES)
+@pytest.mark.parametrize("service", API_SERVICES)
 def test_the_documented_admin_examples_pass_validation(
     seeded: LocalPlatform, client: httpx.Client, service: str
 ) -> None:
@@ -233,7 +233,7 @@ def test_the_documented_admin_examples_pass_validation(
         assert response.status_code in {200, 204, 404}, f"{example.operation_id}: {response.text}"
 
 
-@pytest.mark.parametrize("service", SERVICE_NAMES)
+@pytest.mark.parametrize("service", API_SERVICES)
 def test_reformatted_json_is_the_same_request(
     seeded: LocalPlatform, client: httpx.Client, service: str
 ) -> None:
@@ -254,7 +254,7 @@ def test_reformatted_json_is_the_same_request(
         generated_ids |= ids
 
 
-@pytest.mark.parametrize("service", SERVICE_NAMES)
+@pytest.mark.parametrize("service", API_SERVICES)
 def test_docs_list_each_operation_once(
     seeded: LocalPlatform, client: httpx.Client, service: str
 ) -> None:

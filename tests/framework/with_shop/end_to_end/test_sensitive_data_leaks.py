@@ -5,6 +5,7 @@ tables added later are covered too. Redis is watched with MONITOR. Logs and span
 """
 
 import asyncio
+import json
 import re
 import secrets
 import threading
@@ -221,6 +222,28 @@ def confirm_payment(shop: PlatformClient, coordination: str) -> str:
     return page
 
 
+def order_in_the_storefront(shop: PlatformClient) -> None:
+    """Send the checkout's form with a field that is refused, and then correctly."""
+    user = shop.user("eve")
+    cart_url = shop.url("cart", "/v1/current-cart/items/lamp")
+    cart = shop.client.put(cart_url, json={"quantity": 1}, headers=user).json()
+
+    storefront = shop.platform.services["storefront"]
+    token = user["authorization"].removeprefix("Bearer ")
+    headers = {
+        "Cookie": f"storefront_customer_{storefront.http_port}={token}",
+        "Origin": storefront.url,
+    }
+    form = SERVED_ADDRESS | {"version": json.dumps(cart["version"]), "street": STREET}
+
+    url = f"{storefront.url}/checkout/{cart['cart_id']}"
+    for card, status in ((f"{CARD}!", 422), (f"tok_ok:{CARD}", 303)):
+        response = shop.client.post(url, data=form | {"card_token": card}, headers=headers)
+        assert response.status_code == status
+
+    shop.wait_for_status(response.headers["Location"].rpartition("/")[2], "confirmed")
+
+
 def test_card_tokens_and_addresses_appear_only_where_allowed(
     platform: LocalPlatform, spans: LocalTraceCollector, server_directory: Path
 ) -> None:
@@ -243,6 +266,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
         body = {"account_id": "ada", "amount": amount, "card_token": f"tok_ok:{CARD}"}
         assert shop.post("payment", "/v1/payments", body).status_code == 201
         order_from_a_cart(shop)
+        order_in_the_storefront(shop)
         pages = [
             confirm_payment(shop, coordination) for coordination in ("orchestrated", CHOREOGRAPHED)
         ]

@@ -13,6 +13,7 @@ tests:
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="payment", instance="b"}', values: "1 1 0 0 0 0 1 1"}
     alert_rule_test:
       - {alertname: ServiceDown, eval_time: 2m, exp_alerts: []}
@@ -31,6 +32,7 @@ tests:
       - {series: 'up{job="dockyard", service="inventory", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1 stale"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="consumer shipping-orders"}', values: "0+60x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="consumer payment-orders"}', values: "0+60x20"}
     alert_rule_test:
@@ -56,6 +58,7 @@ tests:
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'dockyard_dependency_check_age_seconds{service="order", dependency="database", instance="a"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_dependency_check_age_seconds{service="order", dependency="database", instance="b"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_dependency_check_age_seconds{service="payment", dependency="database", instance="a"}', values: "0 40 0 40 0 40 0"}
@@ -88,6 +91,7 @@ tests:
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'dockyard_dependency_check_age_seconds{service="order", dependency="redis", instance="a"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_dependency_check_age_seconds{service="payment", dependency="redis", instance="a"}', values: "0+60x10 0x9"}
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0+60x20"}
@@ -167,6 +171,7 @@ tests:
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'dockyard_http_requests_total{service="order", route="/v1/orders", status="201"}', values: "0+90x20"}
       - {series: 'dockyard_http_requests_total{service="order", route="/v1/orders", status="500"}', values: "0+10x20"}
       - {series: 'dockyard_http_requests_total{service="psp", route="/v1/charges", status="422"}', values: "0+90x20"}
@@ -187,6 +192,7 @@ tests:
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0 4 70 130 190 0"}
       - {series: 'dockyard_lag_seconds{service="order", component="projection order_view"}', values: "0 4 8 0 4 8"}
       - {series: 'dockyard_lag_seconds{service="order", component="task Relay"}', values: "0 0 40 100 160 0"}
@@ -234,6 +240,7 @@ tests:
       - {series: 'up{job="dockyard", service="shipping", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="cart", instance="a"}', values: "1x20"}
       - {series: 'up{job="dockyard", service="reports", instance="a"}', values: "1x20"}
+      - {series: 'up{job="dockyard", service="storefront", instance="a"}', values: "1x20"}
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0+60x20"}
       - {series: 'dockyard_worker_stuck_seconds{service="order", worker="handler place"}', values: "0 10 70 130 0"}
       - {series: 'dockyard_worker_stuck_seconds{service="order", worker="publishing order"}', values: "0 10 70 130 0"}

@@ -30,6 +30,7 @@ from shop.service_names import SERVICE_NAMES
 from tests.repository.deploy.external_tools import cache_directory, run_process
 from tests.support.platform_client import PlatformClient
 from tests.support.platform_factory import PlatformFactory
+from tests.support.waiting import eventually
 
 VERSION, SHA256 = "26.7.3", "77657f30b7e90d70f727712ce1c967f430fd6a5e9f458d32d8c6df0635345f47"
 REALM_FILE = Path(__file__).parents[5] / "deploy" / "keycloak" / "realm.json"
@@ -163,7 +164,7 @@ def keycloak(tmp_path: Path) -> Iterator[Keycloak]:
 
 @pytest.fixture
 def shop(start_platform: PlatformFactory, keycloak: Keycloak) -> Iterator[PlatformClient]:
-    options = PlatformOptions()
+    options = PlatformOptions().with_settings("storefront", allowed_hosts="shop.example,127.0.0.1")
     for name in SERVICE_NAMES:
         options = options.with_settings(
             name,
@@ -204,7 +205,11 @@ def test_a_client_gets_only_the_scopes_of_its_purpose_and_a_customer_gets_none(
         return {client: scopes for client, scopes in grants.items() if scopes}
 
     assert list_grants("ada") == {}
-    assert list_grants("root") == {"back-office": {"staff"}, "console": {"operator"}}
+    assert list_grants("root") == {
+        "back-office": {"staff", "staff:dispatch", "staff:reports"},
+        "storefront-staff": {"staff:dispatch", "staff:reports"},
+        "console": {"operator"},
+    }
     for client in clients:
         assert (
             keycloak.request_tokens("ada", client, "openid operator").json()["error"]
@@ -269,6 +274,63 @@ def test_keycloak_tokens_work_through_a_key_rotation_and_an_outage(
     assert [list_orders(ada), list_orders(rotated)] == [200, 200]
 
 
+class Browser:
+    """A browser, and the proxy that ends TLS for one host. httpx would not send secure cookies over HTTP."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._host, self._port = host, port
+        self._cookies: dict[str, str] = {}
+
+    def visit(self, url: str, form: dict[str, str] | None = None) -> httpx.Response:
+        url = f"https://{self._host}{url}" if url.startswith("/") else url
+        cookies = "; ".join(f"{name}={value}" for name, value in self._cookies.items())
+        headers = {"Cookie": cookies, "Sec-Fetch-Site": "same-origin"}
+        if url.startswith(f"https://{self._host}/"):
+            url = url.replace(f"https://{self._host}", f"http://127.0.0.1:{self._port}", 1)
+            headers["Host"] = self._host
+
+        method = "GET" if form is None else "POST"
+        response = httpx.request(method, url, data=form, headers=headers, timeout=60)
+        self._cookies.update(response.cookies)
+        return self.visit(response.headers["Location"]) if response.is_redirect else response
+
+    def sign_in(self, url: str, user: str) -> httpx.Response:
+        """Open a page that leads to Keycloak's form, submit that, and return the page."""
+        pattern = r'<form id="kc-form-login".*? action="([^"]+)"'
+        (action,) = re.findall(pattern, self.visit(url).text, re.DOTALL)
+        return self.visit(html.unescape(action), {"username": user, "password": PASSWORD})
+
+
+def test_a_customer_and_staff_sign_in_to_the_storefront_at_keycloak(
+    shop: PlatformClient, keycloak: Keycloak, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    staff_token = keycloak.sign_in("grace", "back-office")["authorization"]
+    monkeypatch.setenv("DOCKYARD_TOKEN", staff_token.removeprefix("Bearer "))
+    shop.open()
+    port = shop.platform.services["storefront"].http_port
+    body = shop.body()
+
+    ada = Browser("shop.example", port)
+    assert "Your cart is empty" in ada.sign_in("/cart", "ada").text
+    cart = ada.visit(f"/cart/{body['lines'][0]['sku']}/add", {})
+    (path,) = re.findall(r'href="(/checkout/[^"]+)"', cart.text)
+    (version,) = re.findall(r'name="version" value="([^"]+)"', ada.visit(path).text)
+    form = {"version": html.unescape(version), "card_token": "tok_ok", **body["ship_to"]}
+    order_path = ada.visit(path, form).url.path
+
+    def is_confirmed() -> None:
+        assert "Your order is confirmed" in ada.visit(order_path).text
+
+    eventually(is_confirmed)
+    assert ada.visit("/staff/").status_code == 403
+    assert "/logout?client_id=storefront" in ada.visit("/sign-out", {}).headers["Refresh"]
+
+    grace = Browser("shop.example", port)
+    staff_page = grace.sign_in("/staff/", "grace").text
+    assert "Shipments to dispatch" in staff_page and "cannot be shown" not in staff_page
+    assert grace.visit(order_path).status_code == 404, "a customer's token has no staff roles"
+
+
 def test_an_operator_signs_in_to_the_console_at_keycloak(
     shop: PlatformClient, keycloak: Keycloak, tmp_path: Path
 ) -> None:
@@ -283,34 +345,15 @@ def test_an_operator_signs_in_to_the_console_at_keycloak(
         "AUTH_SCOPE_CLAIM": "realm_access.roles",
     }
     environ = {f"DOCKYARD_CONSOLE_{name}": value for name, value in settings.items()}
-    cookies: dict[str, str] = {}
-
-    def visit(url: str, form: dict[str, str] | None = None) -> httpx.Response:
-        """Act as the browser, and as the proxy that ends TLS. httpx would not send secure cookies over HTTP."""
-        url = url.replace("https://ops.example", f"http://127.0.0.1:{port}")
-        headers = {"Cookie": "; ".join(f"{name}={value}" for name, value in cookies.items())}
-        response = httpx.request(
-            "POST" if form else "GET", url, data=form, headers=headers, timeout=60
-        )
-        cookies.update(response.cookies)
-        return response
+    browser = Browser("ops.example", port)
 
     def is_ready() -> bool:
         with suppress(httpx.TransportError):
-            return visit("https://ops.example/console/readyz").is_success
+            return browser.visit("/console/readyz").is_success
         return False
 
     command = [sys.executable, "-m", "dockyard_cli", "console", "serve"]
     with run_process(command, tmp_path / "console.log", is_ready, environ, 120):
-        login = visit(
-            visit("https://ops.example/console/sign-in?next=/console/repair").headers["Location"]
-        )
-        (action,) = re.findall(
-            r'<form id="kc-form-login".*? action="([^"]+)"', login.text, re.DOTALL
-        )
-        callback = visit(
-            html.unescape(action), {"username": "grace", "password": PASSWORD}
-        ).headers["Location"]
-        page = visit("https://ops.example" + visit(callback).headers["Location"])
+        page = browser.sign_in("/console/repair", "grace")
 
     assert "No transaction is parked" in page.text and "Your access is read-only" in page.text

@@ -178,6 +178,9 @@ RULES: Mapping[tuple[str, str], Mapping[str, Rule]] = {
         "POST /v1/projections/{name}/rebuild": OPERATOR,
     },
     ("reports", "internal gRPC"): {**_OPEN_TOOLS, _WATCH: NO_SERVICE},
+    # Its pages take a cookie instead of a header. tests/shop/storefront checks their access.
+    ("storefront", "HTTP"): _HEALTH,
+    ("storefront", "admin HTTP"): _ADMIN,
     ("inventory", "HTTP"): {
         **_PARTICIPANT,
         **_allow(_CATALOGUE, "GET /v1/products", "GET /v1/products/{sku}", "POST /v1/products"),
