@@ -64,6 +64,7 @@ DNS_LABEL = (
     r"\b(?P<old>dockyard)(?=(?:-tools)?:local|-tools`|-console|\.enabled)",
     r'(?:"uid": "|^  - name: |^name = ")(?P<old>dockyard)\b',
     r'"title": "(?P<old>Dockyard):',
+    r'set brand = "(?P<old>Dockyard)"',
 )
 
 

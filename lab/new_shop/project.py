@@ -7,6 +7,7 @@ import subprocess
 import sys
 import sysconfig
 import tomllib
+from collections.abc import Collection
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -21,15 +22,15 @@ from dockyard_cli.generator.framework import PINS, Framework
 from dockyard_cli.generator.project import create_directory, render_project
 from dockyard_cli.options_and_output import print_progress
 from lab.new_shop.names import apply_name, check_shop_name
-from lab.new_shop.sources import find_sources, is_among_sources, move, read_source
+from lab.new_shop.parts import PARTS
+from lab.new_shop.sources import edit, find_sources, is_among_sources, move, read_source
 
 # A checkout, or the package data of an installation, which has the same layout except for the lab.
 REPOSITORY = Path(shop.__file__).parents[2]
 README = Path(__file__).with_name("README.md.in")
 TOOLS = ("grpc_tools", "mypy_protobuf", "ruff")
-KAFKA_CLIENT = "confluent-kafka"
-# The Cassandra driver lacks wheels for some platforms, so a project adds it when it needs it.
-LEFT_OUT_PINS = ("geomet", "scylla-driver")
+# The packages that only a part's requirement needs.
+INDIRECT_PINS = {"scylla-driver": ["geomet"]}
 PIN = re.compile(r"^(?P<name>[\w.-]+)==.*\n(?: +--hash=.*\n)+", re.MULTILINE)
 UNTYPED_PACKAGES = """
 # These packages have no type information.
@@ -44,8 +45,13 @@ images: ## Build the image of the services and the image of the `dockyard` comma
 """
 
 
-def create_shop(directory: Path, name: str) -> list[Path]:
+def create_shop(directory: Path, name: str, parts: Collection[str]) -> list[Path]:
     """Write a project with a copy of the shop, and return the paths of its files. After an error, nothing has changed.
+
+    Args:
+        directory: A new or empty directory.
+        name: The shop's new name.
+        parts: The optional parts to copy, from `select_parts`.
 
     Raises:
         GeneratorError: If the name or the directory cannot be used.
@@ -63,14 +69,14 @@ def create_shop(directory: Path, name: str) -> list[Path]:
         )
 
     def write(root: Path) -> None:
-        _write_project_files(root, name)
-        _copy_shop(root, name)
+        _write_project_files(root, name, parts)
+        _copy_shop(root, name, parts)
         _generate_files(root)
 
     return create_directory(directory, write)
 
 
-def _write_project_files(root: Path, name: str) -> None:
+def _write_project_files(root: Path, name: str, parts: Collection[str]) -> None:
     """Write the files of `dockyard new project`, adapted to the shop."""
     framework = Framework.vendored()
     rendered = render_project(name, framework, samples=False)
@@ -80,14 +86,14 @@ def _write_project_files(root: Path, name: str) -> None:
     del texts["services/contracts/__init__.py"]
     texts["AGENTS.md"] = texts["AGENTS.md"].replace("services/contracts/", f"services/{name}/")
 
-    readme = apply_name(README.read_text(encoding="utf-8"), README, name)
+    readme = apply_name(edit(README.read_text(encoding="utf-8"), "README.md", parts), README, name)
     upgrading = texts["README.md"][texts["README.md"].index("\n## Upgrade the framework") :]
     texts["README.md"] = readme + upgrading
 
     texts["Makefile"] += IMAGES_TARGET
     texts["pyproject.toml"] = _configure_tools(texts["pyproject.toml"])
-    texts["requirements.in"] += _list_requirements()
-    texts["requirements.txt"] += _list_pins()
+    texts["requirements.in"] += _list_requirements(parts)
+    texts["requirements.txt"] += _list_pins(parts)
 
     write_files({root / path: text for path, text in texts.items()})
     write_files(framework.create_files(root))
@@ -108,27 +114,38 @@ def _configure_tools(pyproject: str) -> str:
     return tomlkit.dumps(document) + UNTYPED_PACKAGES
 
 
-def _list_requirements() -> str:
+def _list_requirements(parts: Collection[str]) -> str:
     pyproject = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))
-    requirements = [*pyproject["dependency-groups"]["shop"], KAFKA_CLIENT]
+    optional = [package for name in sorted(parts) for package in PARTS[name].requirements]
+    requirements = [*pyproject["dependency-groups"]["shop"], *optional]
     return "".join(f"{requirement}\n" for requirement in requirements)
 
 
-def _list_pins() -> str:
+def _list_pins(parts: Collection[str]) -> str:
     """Return the versions and hashes of this repository's image, except those that the project has in `vendor`."""
-    vendored = PIN.findall((PINS / "runtime.txt").read_text(encoding="utf-8"))
+    left_out = PIN.findall((PINS / "runtime.txt").read_text(encoding="utf-8"))
+    for name in PARTS.keys() - {*parts}:
+        for package in PARTS[name].requirements:
+            left_out += [package, *INDIRECT_PINS.get(package, ())]
+
     pins = PIN.finditer((REPOSITORY / "requirements/runtime-kafka.txt").read_text(encoding="utf-8"))
-    return "".join(pin[0] for pin in pins if pin["name"] not in (*vendored, *LEFT_OUT_PINS))
+    return "".join(pin[0] for pin in pins if pin["name"] not in left_out)
 
 
-def _copy_shop(root: Path, name: str) -> None:
-    sources = {*find_sources(REPOSITORY)}
+def _copy_shop(root: Path, name: str, parts: Collection[str]) -> None:
+    sources = {*find_sources(REPOSITORY, parts)}
     for source in sources:
         # A path has the name in the same places as a path in a document.
         target = root / apply_name(move(source.as_posix()), README, name)
-        text = apply_name(read_source(REPOSITORY, source, sources), source, name)
 
-        write_files({target: text})
+        if source.is_relative_to("services") and "static" in source.parts:
+            # A picture need not be text.
+            target.parent.mkdir(parents=True, exist_ok=True)
+            (REPOSITORY / source).copy(target)
+        else:
+            text = read_source(REPOSITORY, source, sources, parts)
+            write_files({target: apply_name(text, source, name)})
+
         shutil.copymode(REPOSITORY / source, target)
 
 

@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -16,17 +17,17 @@ from dockyard_cli.errors import HostEnvironmentError
 from dockyard_cli.generator.files import GeneratorError
 from lab.new_shop import project as generator
 from lab.new_shop.names import MAX_LENGTH, apply_name, check_shop_name
-from lab.new_shop.sources import find_sources
+from lab.new_shop.parts import PARTS, select_parts
+from lab.new_shop.sources import edit, find_sources
 from tests.repository.architecture.source_files import ROOT
 from tests.repository.template.guides import (
     FIELD_GUIDE,
     PARTICIPANT_GUIDE,
-    REMOVAL_GUIDE,
     TEMPLATE_GUIDE,
     Step,
     read_steps,
-    select,
 )
+from tests.repository.template.new_shop import LARGEST, SMALLEST
 
 # It is as long as a name may be, has another form as a DNS label, and changes the order of the imports.
 NAME = "antique_bike_rentals"
@@ -63,25 +64,36 @@ def dockyard(*arguments: str | Path, cwd: Path = ROOT) -> subprocess.CompletedPr
     return run(sys.executable, "-B", "-P", "-m", "dockyard_cli", *arguments, cwd=cwd)
 
 
-@pytest.fixture(scope="module")
-def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def generate(root: Path, *options: str) -> Path:
     assert len(NAME) == MAX_LENGTH
-    root = tmp_path_factory.mktemp("new-shop").resolve() / "another-name"
 
     with pytest.MonkeyPatch.context() as patch:
         # The project's own commands must not act on this system.
         patch.setenv("DOCKYARD_SYSTEM", str(ROOT / "dockyard.toml"))
-        result = dockyard("new", "shop", root, "--name", NAME, "--json")
+        result = dockyard("new", "shop", root, "--name", NAME, *options, "--json")
 
     assert result.returncode == 0, result.stdout + result.stderr
-    files = sorted(str(path) for path in root.rglob("*") if path.is_file())
     output = json.loads(result.stdout)
-    assert output | {"files": sorted(output["files"])} == {
-        "directory": str(root),
-        "name": NAME,
-        "files": files,
-    }
+    assert (output["directory"], output["name"]) == (str(root), NAME)
+    assert sorted(output["files"]) == sorted(
+        str(path) for path in root.rglob("*") if path.is_file()
+    )
     return root
+
+
+@pytest.fixture(scope="module")
+def largest(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return generate(tmp_path_factory.mktemp("new-shop").resolve() / "another-name", *LARGEST)
+
+
+@pytest.fixture(scope="module")
+def smallest(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return generate(tmp_path_factory.mktemp("new-shop").resolve() / "another-name", *SMALLEST)
+
+
+@pytest.fixture(params=["largest", "smallest"])
+def project(request: pytest.FixtureRequest) -> Path:
+    return request.getfixturevalue(request.param)
 
 
 def read_texts(project: Path, *directories: str) -> Iterator[tuple[Path, str]]:
@@ -101,25 +113,65 @@ def find_lines(texts: Iterator[tuple[Path, str]], word: str, allowed: re.Pattern
     ]
 
 
-def test_the_project_has_the_shop_and_neither_the_lab_nor_the_framework(project: Path) -> None:
-    packages = {path.name for path in (project / "services").iterdir() if path.is_dir()}
+def test_the_project_has_the_shop_and_neither_the_lab_nor_the_framework(largest: Path) -> None:
+    packages = {path.name for path in (largest / "services").iterdir() if path.is_dir()}
     assert packages == {*System.find(ROOT).services, NAME, f"{NAME}_cli"}
-    assert [path.name for path in (project / "proto").iterdir()] == [NAME]
-    assert not (project / "lab").exists()
-    assert len([*project.glob("vendor/dockyard-*.whl")]) == 1
+    assert [path.name for path in (largest / "proto").iterdir()] == [NAME]
+    assert not (largest / "lab").exists()
+    assert len([*largest.glob("vendor/dockyard-*.whl")]) == 1
 
     own_tests = {path.relative_to(ROOT / "tests/shop") for path in ROOT.glob("tests/shop/**/*.py")}
     assert own_tests
-    assert all((project / "tests" / path).is_file() for path in own_tests)
+    assert all((largest / "tests" / path).is_file() for path in own_tests)
 
 
-def test_the_project_has_under_30000_lines_of_python(project: Path) -> None:
-    assert sum(path.read_text().count("\n") for path in project.rglob("*.py")) < 30_000
+def test_the_smallest_project_has_no_optional_part(smallest: Path) -> None:
+    assert [*System.find(smallest).services] == ["psp", "inventory", "payment", "shipping", "order"]
+
+    words = "cart|storefront|reports/|cassandra|kafka|choreograph|tcc|two_phase|naive"
+    paths = [path.relative_to(smallest).as_posix() for path in smallest.rglob("*")]
+    assert [path for path in paths if re.search(words, path)] == []
+    assert not re.search("kafka|scylla|geomet", (smallest / "requirements.txt").read_text())
 
 
-def test_the_project_has_the_shops_commands_but_cannot_copy_itself(project: Path) -> None:
-    assert dockyard("order", "--help", cwd=project).returncode == 0
-    assert "a command of Dockyard's shop" in dockyard("new", "shop", "--help", cwd=project).stderr
+def test_every_choice_of_parts_gives_valid_python() -> None:
+    edited = {path for part in PARTS.values() for path in part.edits}
+    for path in edited - {"README.md"}:
+        names = [name for name, part in PARTS.items() if path in part.edits]
+        for choices in product(*(((), (name,)) for name in names)):
+            parts = PARTS.keys() - {name for choice in choices for name in choice}
+            text = edit((ROOT / path).read_text(), path, parts)
+            if path.endswith(".py"):
+                ast.parse(text, path)
+
+
+def test_a_copy_lacks_four_parts_by_default() -> None:
+    assert PARTS.keys() - select_parts() == {"twophase", "naive", "kafka", "cassandra"}
+
+
+@pytest.mark.parametrize(
+    ("added", "removed", "problem"),
+    [
+        ([], ["cart"], "storefront needs cart"),
+        (["cassandra"], ["cart", "storefront"], "cassandra needs cart"),
+        (["2pc"], [], "choose from .*twophase"),
+        (["kafka"], ["kafka"], "in both"),
+    ],
+)
+def test_parts_that_cannot_work_are_refused(
+    added: list[str], removed: list[str], problem: str
+) -> None:
+    with pytest.raises(GeneratorError, match=problem):
+        select_parts(added, removed)
+
+
+def test_the_project_has_under_30000_lines_of_python(largest: Path) -> None:
+    assert sum(path.read_text().count("\n") for path in largest.rglob("*.py")) < 30_000
+
+
+def test_the_project_has_the_shops_commands_but_cannot_copy_itself(largest: Path) -> None:
+    assert dockyard("order", "--help", cwd=largest).returncode == 0
+    assert "a command of Dockyard's shop" in dockyard("new", "shop", "--help", cwd=largest).stderr
 
 
 @pytest.mark.parametrize("command", [("format", "--check"), ("check",)], ids=["format", "lint"])
@@ -130,7 +182,7 @@ def test_the_code_passes_ruff(project: Path, command: Sequence[str]) -> None:
 
 def test_the_shops_name_remains_only_in_sentences(project: Path) -> None:
     assert find_lines(read_texts(project), r"(?<![a-z])shop|bakery", SHOP_IN_PROSE) == []
-    assert [path for path in project.rglob("*shop*") if path != project / REMOVAL_GUIDE] == []
+    assert [path for path in project.rglob("*shop*") if path.stem != "shopping"] == []
 
 
 def test_the_deployments_name_remains_only_for_the_framework(project: Path) -> None:
@@ -138,15 +190,15 @@ def test_the_deployments_name_remains_only_for_the_framework(project: Path) -> N
     assert find_lines(texts, "[Dd]ockyard", FRAMEWORK_NAMES) == []
 
 
-def test_the_stubs_are_compiled_for_the_new_package(project: Path) -> None:
+def test_the_stubs_are_compiled_for_the_new_package(largest: Path) -> None:
     code = f"from {NAME}.order.v1 import order_pb2; print(order_pb2.PlaceOrderRequest.DESCRIPTOR.full_name)"
-    result = run(sys.executable, "-B", "-c", code, cwd=project / "services")
+    result = run(sys.executable, "-B", "-c", code, cwd=largest / "services")
     assert result.stdout == f"{NAME}.order.v1.PlaceOrderRequest\n", result.stderr
 
 
-def test_the_snapshot_has_the_shops_contracts_under_the_new_name(project: Path) -> None:
+def test_the_snapshot_has_the_shops_contracts_under_the_new_name(largest: Path) -> None:
     accepted = (ROOT / "proto/dockyard-contracts.json").read_text()
-    snapshot = (project / "dockyard-contracts.json").read_text()
+    snapshot = (largest / "dockyard-contracts.json").read_text()
     assert json.loads(snapshot) == json.loads(accepted.replace('"shop.', f'"{NAME}.'))
 
 
@@ -223,11 +275,11 @@ def test_no_text_names_a_command_or_a_decision_record_that_the_project_lacks(pro
     assert find_lines(read_texts(project), lacking, re.compile("^$")) == []
 
 
-def test_the_template_guide_names_files_of_the_project_or_the_repository(project: Path) -> None:
+def test_the_template_guide_names_files_of_the_project_or_the_repository(largest: Path) -> None:
     mentions = PATH.findall(TEMPLATE_GUIDE.read_text().replace("bakery", NAME))
     assert mentions
     assert [
-        path for path in mentions if not ((project / path).exists() or (ROOT / path).exists())
+        path for path in mentions if not ((largest / path).exists() or (ROOT / path).exists())
     ] == []
 
 
@@ -242,24 +294,12 @@ def test_the_requirements_are_pinned_with_hashes_and_name_no_registry(project: P
     assert "://" not in text
 
 
-@pytest.mark.parametrize("sequence", ["field", "participant", "all", "removals-first"])
+@pytest.mark.parametrize("sequence", ["field", "participant", "all"])
 def test_the_edits_of_the_guides_apply(project: Path, sequence: str) -> None:
     field = read_steps(project / FIELD_GUIDE)
     participant = read_steps(project / PARTICIPANT_GUIDE)
-    removals = read_steps(project / REMOVAL_GUIDE)
     without_field = [step for step in participant if step.section != "Give it a field of the order"]
-    without_modes = [step for step in participant if step.section != "Join the choreography"]
-    sequences = {
-        "field": field,
-        "participant": without_field,
-        "all": [*field, *participant, *removals],
-        "removals-first": [
-            *select(removals, "Remove every"),
-            *select(removals, "Remove the", "Remove Kafka"),
-            *field,
-            *without_modes,
-        ],
-    }
+    sequences = {"field": field, "participant": without_field, "all": [*field, *participant]}
 
     texts: dict[str, str] = {}
     for step in sequences[sequence]:
@@ -280,9 +320,9 @@ def test_an_edit_needs_exactly_one_place(text: str) -> None:
         Step("", "diff", "# file\n a\n+c\n").edit(text)
 
 
-def test_git_keeps_the_line_endings_on_windows(project: Path, tmp_path: Path) -> None:
+def test_git_keeps_the_line_endings_on_windows(largest: Path, tmp_path: Path) -> None:
     run("git", "init", tmp_path)
-    for root in (ROOT, project):
+    for root in (ROOT, largest):
         options = (f"--git-dir={tmp_path}/.git", f"--work-tree={root}")
         result = run("git", *options, "check-attr", "eol", "deploy/images", cwd=root)
         assert result.stdout == "deploy/images: eol: lf\n"
@@ -316,7 +356,7 @@ def test_git_keeps_the_line_endings_on_windows(project: Path, tmp_path: Path) ->
 )
 def test_a_name_that_cannot_work_is_refused(name: str, problem: str, tmp_path: Path) -> None:
     with pytest.raises(GeneratorError, match=problem):
-        generator.create_shop(tmp_path / "project", name)
+        generator.create_shop(tmp_path / "project", name, PARTS)
     assert [*tmp_path.iterdir()] == []
 
 
@@ -348,7 +388,7 @@ def test_nothing_is_written_if_a_tool_fails(
     monkeypatch.setenv("PYTHONHOME", str(tmp_path))
 
     with pytest.raises(HostEnvironmentError, match="protoc failed"):
-        generator.create_shop(tmp_path / "project", "bakery")
+        generator.create_shop(tmp_path / "project", "bakery", PARTS)
     assert [*tmp_path.iterdir()] == []
 
 
@@ -364,7 +404,7 @@ def test_the_secrets_in_a_checkout_are_not_copied(tmp_path: Path) -> None:
         (tmp_path / path).write_text("text")
     (tmp_path / "services/order/.#domain.py").symlink_to("an editor's lock")
 
-    assert [*find_sources(tmp_path)] == [overlay]
+    assert [*find_sources(tmp_path, PARTS)] == [overlay]
 
 
 def test_a_project_cannot_be_among_the_files_that_the_next_one_copies(
@@ -374,7 +414,7 @@ def test_a_project_cannot_be_among_the_files_that_the_next_one_copies(
     monkeypatch.setattr(generator, "REPOSITORY", tmp_path)
 
     with pytest.raises(GeneratorError, match="would be copied"):
-        generator.create_shop(tmp_path / "services/bakery", "bakery")
+        generator.create_shop(tmp_path / "services/bakery", "bakery", PARTS)
 
 
 def test_make_test_in_this_repository_selects_the_tests_of_a_generated_service(

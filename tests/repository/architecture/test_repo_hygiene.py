@@ -34,7 +34,6 @@ LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*
 PAGES_ABOUT_A_NEW_SHOP = (
     "add-a-checkout-participant.md",
     "add-a-read-model.md",
-    "remove-parts-of-the-shop.md",
     "use-the-shop-as-a-template.md",
 )
 

@@ -22,9 +22,11 @@ PACKAGES = {*sys.stdlib_module_names, *LIBRARIES, *SHOP.services, "shop", "shop_
 PUBLIC_NAMES = {
     f"{module}.{name}" for module in PUBLIC_MODULES for name in import_module(module).__all__
 }
-# What only one folder may use, because a copy deletes that folder together with the part.
+# What only one folder may use, because a copy without the part lacks those tests.
 REMOVABLE_PARTS = {
     "tests/shop/cart/": r"from (shop\.)?cart\b|\"cart\"",
+    "tests/shop/reports/": r"from (shop\.)?reports\b|\"reports\"",
+    "tests/shop/storefront/": r"storefront",
     "tests/shop/checkout/modes/": r"CoordinationMode\.(?!ORCHESTRATED)[A-Z]|import .*choreograph|choreograph\w* import",
     "tests/shop/kafka/": r"kafka",
 }

@@ -31,8 +31,6 @@ TESTED_BLOCKS = {
     ("docs/how-to/add-a-checkout-participant.md", "python"): "tests/repository/template/guides.py",
     ("docs/how-to/add-a-field-to-an-order.md", "diff"): "tests/repository/template/guides.py",
     ("docs/how-to/add-a-read-model.md", "diff"): "tests/repository/template/guides.py",
-    ("docs/how-to/remove-parts-of-the-shop.md", "diff"): "tests/repository/template/guides.py",
-    ("docs/how-to/remove-parts-of-the-shop.md", "python"): "tests/repository/template/guides.py",
     ("docs/how-to/add-a-service.md", "text"): "tests/cli/generator/generator_checks.py",
     ("docs/how-to/develop-and-debug.md", "json"): "tests/cli/development/test_dev.py",
     ("docs/how-to/releases.md", "text"): "tests/repository/examples/test_how_to_guides.py",

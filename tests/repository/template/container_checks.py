@@ -32,7 +32,9 @@ from tests.repository.deploy.kubernetes_shop import (
     start_client,
     use_images_in_overlay,
     use_images_in_values,
+    visit_storefront,
 )
+from tests.repository.deploy.storefront_visit import buy_a_lamp
 from tests.repository.template.new_shop import NewShop
 from tests.support.postgres_servers import server_directory
 
@@ -95,6 +97,7 @@ def test_compose_confirms_an_order_and_jaeger_has_its_trace(
     try:
         (order_id,) = CONFIRMED.findall(shop.run(USE_OWN_PORTS + step.code))
         wait_for_trace(f"http://127.0.0.1:{PORT_PREFIX}86", order_id)
+        assert DEPLOYMENT in buy_a_lamp(f"http://127.0.0.1:{PORT_PREFIX}08")
 
         in_project = f"--filter=label=com.docker.compose.project={DEPLOYMENT}"
         images = docker.run("ps", in_project, "--format={{.Image}}").split()
@@ -117,6 +120,7 @@ def test_the_dev_overlay_confirms_an_order_and_jaeger_has_its_trace(
     cluster.kubectl("wait", "--for=condition=Ready", "pod/client", TIMEOUT)
 
     wait_for_trace(JAEGER, order_by_full_name(cluster), partial(fetch_in_client, cluster))
+    visit_storefront(cluster)
     assert run_cli(cluster, "audit")["violations"] == 0
 
 
@@ -130,4 +134,5 @@ def test_the_chart_confirms_an_order(
     start_client(cluster)
 
     order_by_full_name(cluster)
+    visit_storefront(cluster)
     assert run_cli(cluster, "audit")["violations"] == 0

@@ -15,7 +15,6 @@ TEMPLATE_GUIDE = ROOT / "docs/how-to/use-the-shop-as-a-template.md"
 FIELD_GUIDE = "docs/how-to/add-a-field-to-an-order.md"
 PARTICIPANT_GUIDE = "docs/how-to/add-a-checkout-participant.md"
 READ_MODEL_GUIDE = "docs/how-to/add-a-read-model.md"
-REMOVAL_GUIDE = "docs/how-to/remove-parts-of-the-shop.md"
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 

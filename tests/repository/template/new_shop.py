@@ -1,6 +1,7 @@
 """A project from `dockyard new shop`, in which a test follows the guides."""
 
 import os
+import shlex
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path
@@ -10,6 +11,8 @@ from tests.repository.template.guides import TEMPLATE_GUIDE, Step, read_steps, s
 from tests.support.port_ranges import private_port_offset
 
 NAME = "pet_shop"
+SMALLEST = ("--without", "storefront,cart,reports,choreographed,tcc")
+LARGEST = ("--with", "twophase,naive", "--with", "Kafka, cassandra")
 TIMEOUT_SECONDS = 1800
 # The settings of this repository's platform, tests, Makefile and environment must not reach the project.
 OUTSIDE_VARIABLES = ("DOCKYARD_", "PYTEST_", "MAKE", "MFLAGS", "ARGS", "PYTHONPATH", "VIRTUAL_ENV")
@@ -29,10 +32,11 @@ class NewShop:
         self._home = parent / "home"
         self._port_offset = private_port_offset()
 
-    def create(self) -> None:
+    def create(self, *options: str) -> None:
         """Run the first command of "Use the shop as a template" in this repository."""
         script = read_steps(TEMPLATE_GUIDE)[0].code
-        script = script.replace("../bakery --name bakery", f"{self.directory} --name {NAME}")
+        arguments = shlex.join([str(self.directory), "--name", NAME, *options])
+        script = script.replace("../bakery --name bakery", arguments)
         self.run(f"source .venv/bin/activate\n{script}", cwd=ROOT)
 
     def read(self, page: str, *headings: str) -> list[Step]:

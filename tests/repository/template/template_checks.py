@@ -1,4 +1,4 @@
-"""Tests that make one new shop, and follow its README and its guides in order. The stage `template` runs them."""
+"""Tests that make new shops, and follow the largest one's README and guides in order. See the stage `template`."""
 
 import json
 import re
@@ -13,11 +13,10 @@ from tests.repository.template.guides import (
     FIELD_GUIDE,
     PARTICIPANT_GUIDE,
     READ_MODEL_GUIDE,
-    REMOVAL_GUIDE,
     TEMPLATE_GUIDE,
     read_steps,
 )
-from tests.repository.template.new_shop import NAME, NewShop
+from tests.repository.template.new_shop import LARGEST, NAME, SMALLEST, NewShop
 from tests.support.postgres_servers import server_directory
 
 SAFE_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
@@ -44,17 +43,21 @@ ORDER_A_GIFT = (
 def shop() -> Iterator[NewShop]:
     with server_directory() as parent:
         shop = NewShop(parent)
-        shop.create()
+        shop.create(*LARGEST)
         yield shop
         shop.run("dockyard down")
 
 
-def test_a_new_shop_passes_its_ci(shop: NewShop) -> None:
+def check_ci(shop: NewShop) -> None:
     script = read_steps(TEMPLATE_GUIDE)[1].code
     output = shop.run(script.replace("../bakery", str(shop.directory)))
 
     assert "The contracts match" in output
     assert " passed" in output
+
+
+def test_the_largest_shop_passes_its_ci(shop: NewShop) -> None:
+    check_ci(shop)
 
 
 def test_the_readme_confirms_and_rejects_an_order(shop: NewShop) -> None:
@@ -112,24 +115,6 @@ def test_the_shop_passes_its_ci_with_the_field_and_the_participant(shop: NewShop
     assert "tests/test_packing.py" in shop.follow(shop.read("README.md", "Check each change"))
 
 
-def test_the_shop_passes_its_ci_without_the_cart_kafka_and_the_other_modes(shop: NewShop) -> None:
-    shop.run('rm -r "$DOCKYARD_HOME"')  # The page is for a shop that has no data.
-    output = shop.follow(shop.read(REMOVAL_GUIDE))
-
-    for outcome in ("is confirmed", "cancelled", "is rejected: zone-not-served", "no violations"):
-        assert outcome in output
-    assert "cart" not in (shop.directory / "docker-compose.yml").read_text()
-    assert not (shop.directory / "k8s/base/cart.yaml").exists()
-
-    requirements = (shop.directory / "requirements.txt").read_text()
-    assert "kafka" not in requirements
-    assert "://" not in requirements
-
-
-def test_an_erasure_completes_without_the_cart(shop: NewShop) -> None:
-    shop.run("dockyard up --detach; dockyard customer erase ada; dockyard down")
-
-
 def test_a_new_read_model_counts_the_past_orders_and_is_rebuilt(shop: NewShop) -> None:
     shop.run('rm -rf "$DOCKYARD_HOME"')  # The guide counts only its own orders.
     shop.follow(shop.read(READ_MODEL_GUIDE, "Start with", "Generate"))
@@ -150,3 +135,11 @@ def test_a_new_mail_service_writes_to_no_past_customer(shop: NewShop) -> None:
 
 def test_the_read_model_and_the_mail_service_pass_their_checks(shop: NewShop) -> None:
     assert " passed" in shop.follow(shop.read(READ_MODEL_GUIDE, "Test both"))
+
+
+@pytest.mark.parametrize("options", [SMALLEST, ()], ids=["smallest", "default"])
+def test_a_shop_with_fewer_parts_passes_its_ci(options: tuple[str, ...]) -> None:
+    with server_directory() as parent:
+        shop = NewShop(parent)
+        shop.create(*options)
+        check_ci(shop)
