@@ -1,20 +1,21 @@
 """The storefront and its settings."""
 
-from typing import Self
+from typing import Annotated, Self
 
 from pydantic import Field, model_validator
+from pydantic_settings import ForceDecode
 
 from dockyard import Service, ServiceSettings
 from shop.request_limits import APP_OPTIONS
 
 
 class StorefrontSettings(ServiceSettings):
-    client_id: str = Field(
+    client_id: Annotated[str, ForceDecode] = Field(
         default="storefront",
         min_length=1,
         description="The client at the provider in `AUTH_ISSUER` through which customers sign in.",
     )
-    staff_client_id: str = Field(
+    staff_client_id: Annotated[str, ForceDecode] = Field(
         default="storefront-staff",
         min_length=1,
         description="The client through which staff sign in. It needs only `staff:dispatch` and `staff:reports`.",
