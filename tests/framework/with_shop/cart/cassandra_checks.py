@@ -34,7 +34,7 @@ def connect(
     node: CassandraNode, *, pinned: bool
 ) -> AbstractAsyncContextManager[CassandraCartStore]:
     settings = CartSettings.model_construct(
-        cassandra_hosts=node.address,
+        cassandra_hosts=[node.address],
         cassandra_pinned=pinned,
         cassandra_timeout_seconds=60,
         max_carts_per_customer=MAX_CARTS,
